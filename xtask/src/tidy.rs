@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config", "client-config"],
     &["network", "http-server", "table-writer", "takeover", "cluster-bucket"],
     &["broker-services", "gateway", "strimzi"],
-    &["data-plane", "rest-api", "console"],
+    &["data-plane", "rest-api", "console", "link"],
     &["handlers"],
     &["metrics"],
     &["node", "cli"],

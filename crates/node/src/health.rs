@@ -279,6 +279,7 @@ impl RunningStatus for BrokerStatus {
         notices.extend(Code::DeletionHeld.notices(replicas.deletion_hold_notices()));
 
         notices.extend(broker.registry.notices());
+        notices.extend(broker.links().iter().flat_map(|links| links.notices()));
         notices.extend(tiering::broker_notices(monitors.tier.as_deref(), broker));
         let of_clients = broker.client_state_notices();
         let shortage = if of_clients.refuses_clients { Code::ClientsRefused } else { Code::FollowerMemoryFull };

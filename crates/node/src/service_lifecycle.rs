@@ -13,6 +13,7 @@ use broker_services::table_host::TableHost;
 use broker_services::transactions::TransactionCoordinators;
 use config_keys::Value;
 use env::sync::Mutex;
+use link::{LinkConfig, Links};
 use metadata::{Resource, Update};
 use protocol::Uuid;
 use replication::Replicas;
@@ -52,6 +53,7 @@ impl Services {
     /// - Cordoned directories are known before the replicas choose a directory for a new partition.
     /// - The permit for the bucket is current before the replicas report their logs for an election.
     /// - Replicas become leaders before the coordinators load their partitions, and before their uploads begin.
+    /// - Links see only the metadata that replicas and coordinators have applied.
     /// - The broker stops taking requests before the coordinators stop.
     pub fn of_broker(
         shared: &SharedServer,
@@ -99,6 +101,7 @@ impl Services {
                 closing: sockets.limits.closing.clone(),
             }),
             broker.telemetry.clone(),
+            Links::new(broker, link_config(shared)),
         ];
         let tiering = broker.tiering.clone().map(|tiering| Arc::new(Uploads(tiering)) as Arc<dyn Service>);
         let tables = (broker.tables.clone())
@@ -271,6 +274,29 @@ impl Service for TableWriters {
 
     fn stop(&self) {
         self.tables.stop();
+    }
+}
+
+fn link_config(shared: &SharedServer) -> LinkConfig {
+    let config = shared.config();
+    LinkConfig {
+        directory: config.settings.text("ottla.link.config.dir").map(Into::into),
+        registry_topic: config.registry.topic.clone(),
+        fetch_bytes_max: shared.memory.link_bytes(),
+    }
+}
+
+impl Service for Links {
+    fn start(&self, _shared: &SharedServer) {
+        Links::start(self);
+    }
+
+    fn apply(&self, update: &Update) {
+        Links::apply(self, update);
+    }
+
+    fn stop(&self) {
+        Links::stop(self);
     }
 }
 

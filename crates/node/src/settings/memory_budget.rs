@@ -39,6 +39,7 @@ pub(crate) struct MemoryBudget {
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
 const TIER_BYTES_MAX: u64 = 512 << 20;
+const LINK_BYTES_MAX: usize = 256 << 20;
 const COMMIT_BATCH_BYTES: usize = 4 << 20;
 /// A partition in a fetch session takes about 220 bytes, so all sessions take at most 3 % of the memory.
 const BYTES_PER_SESSION_PARTITION: u64 = 8 << 10;
@@ -152,6 +153,11 @@ impl MemoryBudget {
     /// The most that the writers of tables may take. It is not set aside, since they need it only while they write.
     pub fn table_bytes(&self) -> usize {
         2 * self.tier_bytes
+    }
+
+    /// The most that the responses of the sources of links take. It is not set aside, since most clusters have no link.
+    pub fn link_bytes(&self) -> usize {
+        (self.responses_bytes / 2).min(LINK_BYTES_MAX)
     }
 
     pub fn partition_limits(&self, config: &Config) -> PartitionLimits {

@@ -1,0 +1,335 @@
+//! Looks at the other cluster before a link is created or reversed, and changes nothing.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{CallError, Client, Cluster, Purpose, Topics};
+use env::join::BoxedFuture;
+use metadata::Resource;
+use private_api::health_codes::Severity;
+use private_api::links::{
+    CheckLink, Extent, GROUPS_MAX, LinkCheck, LinkSettings, PARTITIONS_MAX, Phase, PromotedSide, PromotedTopic,
+    SourceCluster, SourceReading, SourceTopic, TakeRecoveryPoint,
+};
+use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
+use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
+use protocol::{ApiKey, ErrorCode};
+use record::{BatchError, BatchView};
+
+use crate::batch_reads;
+use crate::context::{Context, some_of};
+use crate::coordinator::obstacle_to_mirror;
+use crate::mirrors::COMPACTED_LAG_MS_MIN;
+use crate::source::offsets::SourcePosition;
+use crate::source::{REQUEST_TIMEOUT, Source, catalog};
+use crate::task::concurrently;
+
+/// From how many topics the first batch is fetched, and from how many at a time.
+const FETCHED_TOPICS_MAX: usize = 1_000;
+const CONCURRENT_FETCHES_MAX: usize = 32;
+/// A connection that the source's send buffer keeps below this rate is worth a warning.
+const SLOW_BYTES_PER_SECOND: f64 = 10.0 * 1024.0 * 1024.0;
+
+struct Check {
+    source: Source,
+    result: LinkCheck,
+}
+
+pub(crate) async fn check(context: &Arc<Context>, query: CheckLink) -> LinkCheck {
+    let mut check = Check { source: Source::new(context.clone(), &query.name), result: LinkCheck::default() };
+    if let Err(reason) = check.run(query.settings.as_ref()).await {
+        check.note(Severity::Error, format!("Broker {} cannot read the source: {reason}.", context.broker.node_id));
+    }
+    check.result
+}
+
+impl Check {
+    fn note(&mut self, severity: Severity, text: String) {
+        self.result.findings.push((severity, text));
+    }
+
+    async fn run(&mut self, settings: Option<&LinkSettings>) -> Result<(), String> {
+        let (client, cluster) = self.source.metadata(Topics::None, None).await?;
+        let reach = |id: &i32| client.broker(*id, Purpose::General);
+        for connection in concurrently(cluster.brokers.keys().map(reach)).await {
+            connection
+                .and_then(|it| it.version_of(ApiKey::Fetch, 11..=13))
+                .map_err(|error| self.source.describe(&error))?;
+        }
+
+        let source = self.identify(&cluster).await?;
+        self.result.source = Some(source.clone());
+        let Some(settings) = settings else { return Ok(()) };
+
+        let query = TakeRecoveryPoint {
+            name: self.source.name.clone(),
+            topics: settings.topics.clone(),
+            groups: settings.groups.clone(),
+            is_atomic: false,
+        };
+        let reading = self.source.read(&source, &query).await?;
+        self.check_names(&reading);
+        self.check_configs(&reading).await?;
+        self.check_records(&reading).await?;
+        self.check_acls(settings).await;
+        self.result.size_bytes = size_bytes(&client, &cluster, &reading).await;
+        self.check_send_buffer(&client, &cluster).await;
+        Ok(())
+    }
+
+    async fn identify(&mut self, cluster: &Cluster) -> Result<SourceCluster, String> {
+        let id = cluster.id.clone().ok_or("it has no cluster id")?;
+        if id == self.source.context.broker.cluster_id {
+            return Err(format!("{}.properties names this cluster itself; name the other one", self.source.name));
+        }
+
+        let probe = TakeRecoveryPoint { name: self.source.name.clone(), ..TakeRecoveryPoint::default() };
+        let failure = match self.source.ask(&probe).await? {
+            Ok(reading) => {
+                return Ok(SourceCluster { id, is_atomic: true, producer_id_ceiling: reading.producer_id_ceiling });
+            }
+            Err(failure) => failure,
+        };
+        let (severity, why) = match failure.code {
+            Some(ErrorCode::UnsupportedVersion) => (Severity::Info, "The source is another product, or an older Ottla"),
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                (Severity::Warning, "The link lacks DescribeConfigs on the source's cluster")
+            }
+            _ => return Err(failure.message),
+        };
+        self.note(severity, format!("{why}, so a failover may tear transactions, and the link cannot be reversed."));
+        Ok(SourceCluster { id, is_atomic: false, producer_id_ceiling: 0 })
+    }
+
+    fn check_names(&mut self, reading: &SourceReading) {
+        let image = self.source.context.image();
+        let mut obstacles: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
+        for (name, found) in &reading.topics {
+            let is_own = image.linked_topic_by_name(name).is_some_and(|(_, linked)| linked.link == self.source.name);
+            if let Some(reason) = obstacle_to_mirror(&image, name, found).filter(|_| !is_own) {
+                obstacles.entry(reason).or_default().push(name);
+            }
+        }
+        for (reason, names) in obstacles {
+            self.note(Severity::Warning, format!("The link will not mirror {}: {reason}.", some_of(names)));
+        }
+
+        self.result.topics = reading.topics.len();
+        self.result.partitions = reading.topics.values().map(|topic| topic.partitions.len()).sum();
+        self.result.groups =
+            reading.groups.values().filter(|it| it.offsets.keys().any(|it| reading.topics.contains_key(it))).count();
+        if reading.topics.is_empty() {
+            self.note(Severity::Warning, "No topic that the link may describe matches its patterns.".to_owned());
+        }
+        if self.result.partitions > PARTITIONS_MAX || self.result.groups > GROUPS_MAX {
+            let text = format!("A link can have {PARTITIONS_MAX} partitions and {GROUPS_MAX} groups. Exclude some.");
+            self.note(Severity::Error, text);
+        }
+    }
+
+    async fn check_configs(&mut self, reading: &SourceReading) -> Result<(), String> {
+        let configs = self.source.topic_configs(&reading.topics.keys().collect::<Vec<_>>()).await?;
+        let refused = some_of(configs.iter().filter(|(_, configs)| configs.is_err()).map(|(name, _)| name));
+        if !refused.is_empty() {
+            self.note(
+                Severity::Error,
+                format!("The source does not tell the configs of {refused}. Give the link DescribeConfigs on them."),
+            );
+        }
+
+        let forgets_soon = |configs: &catalog::Configs| {
+            let retention_ms = configs.get("delete.retention.ms").and_then(|ms| ms.parse::<i64>().ok());
+            configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"))
+                && retention_ms.is_some_and(|ms| ms < COMPACTED_LAG_MS_MIN)
+        };
+        let hasty = some_of(configs.iter().filter(|(_, it)| it.as_ref().is_ok_and(forgets_soon)).map(|(name, _)| name));
+        if !hasty.is_empty() {
+            let text = format!(
+                "The source keeps the tombstones of {hasty} for less than a minute, so a mirror may miss some."
+            );
+            self.note(Severity::Warning, format!("{text} Raise delete.retention.ms there."));
+        }
+        Ok(())
+    }
+
+    /// Fetches the first batch of one partition of each topic, which shows the permission and the oldest format.
+    async fn check_records(&mut self, reading: &SourceReading) -> Result<(), String> {
+        let (client, cluster) = self.source.metadata(Topics::All, Some(&reading.cluster_id)).await?;
+        let first_of = |topic: &'_ client::Topic| {
+            Some((topic.partitions.first()?.clone(), (*reading.topics.get(&topic.name)?.partitions.first()?)?))
+        };
+        let firsts: Vec<_> =
+            cluster.topics.iter().filter_map(|it| Some((&it.name, first_of(it)?))).take(FETCHED_TOPICS_MAX).collect();
+
+        let (mut denied, mut old) = (Vec::new(), Vec::new());
+        for firsts in firsts.chunks(CONCURRENT_FETCHES_MAX) {
+            let fetches = firsts.iter().map(|(name, (partition, ends))| -> BoxedFuture<'_, Result<_, CallError>> {
+                let position =
+                    SourcePosition { topic: name, index: partition.index, leader_epoch: partition.leader_epoch };
+                let client = &client;
+                Box::pin(async move {
+                    let connection = client.broker(partition.leader, Purpose::Fetch).await?;
+                    batch_reads::fetch(&connection, position, ends.log_start, Extent::OneBatch, Duration::ZERO).await
+                })
+            });
+
+            let is_old =
+                |part: &bytes::Bytes| matches!(BatchView::parse(part), Err(BatchError::UnsupportedMagic { .. }));
+            for ((name, _), outcome) in firsts.iter().zip(concurrently(fetches).await) {
+                match outcome {
+                    Ok(Ok(read)) if read.parts.iter().any(is_old) => old.push(*name),
+                    Ok(Err(code)) if code == ErrorCode::TopicAuthorizationFailed.code() => denied.push(*name),
+                    _ => {}
+                }
+            }
+        }
+
+        if !denied.is_empty() {
+            self.note(
+                Severity::Error,
+                format!("The link may not read {}. Give it Read on them at the source.", some_of(denied)),
+            );
+        }
+        if !old.is_empty() {
+            let text = format!("{} begin with Kafka's format v0 or v1, at which a mirror stops.", some_of(old));
+            self.note(Severity::Warning, format!("{text} `ottla link repair` then skips those messages."));
+        }
+        Ok(())
+    }
+
+    async fn check_acls(&mut self, settings: &LinkSettings) {
+        let own =
+            "The link copies no users, quotas, ACLs of the cluster resource, or IAM and RBAC rules. Create them here.";
+        self.note(Severity::Info, own.to_owned());
+        if !settings.copies_acls {
+            return;
+        }
+
+        let local = catalog::local_acls(&self.source.context.image());
+        let wanted = match self.source.acls().await {
+            Ok(wanted) => wanted,
+            Err(reason) => return self.note(Severity::Error, format!("The link cannot copy the ACLs: {reason}.")),
+        };
+        self.note(Severity::Info, format!("The link will create {} ACLs.", wanted.difference(&local).count()));
+
+        let deleted = some_of(local.difference(&wanted).filter(|_| !wanted.is_empty()).map(catalog::acl_name));
+        if !deleted.is_empty() {
+            self.note(
+                Severity::Warning,
+                format!("The link will delete the ACLs that only this cluster has: {deleted}."),
+            );
+        }
+    }
+
+    /// A connection carries at most one send buffer in each round trip. The source need not tell its size.
+    async fn check_send_buffer(&mut self, client: &Client, cluster: &Cluster) -> Option<()> {
+        const KEY: &str = "socket.send.buffer.bytes";
+        let (context, broker) = (self.source.context.clone(), cluster.brokers.keys().next()?);
+        let resource = DescribeConfigsResource {
+            resource_type: Resource::BROKER_TYPE,
+            resource_name: broker.to_string(),
+            configuration_keys: Some(vec![KEY.to_owned()]),
+            ..Default::default()
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let connection = client.broker(*broker, Purpose::General).await.ok()?;
+
+        let (mut round_trip, mut buffer_bytes) = (Duration::MAX, None);
+        for _ in 0..3 {
+            let sent_at = context.now();
+            let response = connection.call_within(&request, 1..=4, REQUEST_TIMEOUT).await.ok()?;
+            round_trip = round_trip.min(context.now().since(sent_at));
+            buffer_bytes =
+                response.results.first()?.configs.iter().find(|it| it.name == KEY)?.value.as_ref()?.parse::<u32>().ok();
+        }
+
+        let rate = f64::from(buffer_bytes?) / round_trip.as_secs_f64();
+        if rate < SLOW_BYTES_PER_SECOND {
+            let text = format!(
+                "With a round trip of {} ms, the source's {KEY} limits a connection to {:.1} MiB/s. Set it to -1 there.",
+                round_trip.as_millis(),
+                rate / f64::from(1 << 20)
+            );
+            self.note(Severity::Warning, text);
+        }
+        Some(())
+    }
+}
+
+async fn size_bytes(client: &Client, cluster: &Cluster, reading: &SourceReading) -> Option<u64> {
+    let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+    let mut sizes: BTreeMap<(String, i32), i64> = BTreeMap::new();
+    for broker in cluster.brokers.keys() {
+        let connection = client.broker(*broker, Purpose::General).await.ok()?;
+        let response = connection.call_within(&request, 1..=4, REQUEST_TIMEOUT).await.ok();
+        let directories = response.filter(|it| it.error_code == 0 && !it.results.is_empty())?.results;
+
+        for topic in directories.iter().flat_map(|it| &it.topics).filter(|it| reading.topics.contains_key(&it.name)) {
+            for partition in &topic.partitions {
+                let size = sizes.entry((topic.name.clone(), partition.partition_index)).or_default();
+                *size = partition.partition_size.max(*size);
+            }
+        }
+    }
+    Some(sizes.values().fold(0, |sum: u64, size| sum.saturating_add(*size as u64)))
+}
+
+pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -> Result<PromotedSide, String> {
+    let source = Source::new(context.clone(), name);
+    let mut query = TakeRecoveryPoint { name: name.to_owned(), ..TakeRecoveryPoint::default() };
+    let probe = source.ask(&query).await?.map_err(|failure| failure.message)?;
+
+    // The other cluster may have deleted its link after the promotion, and its topics still know their offsets.
+    let own_id = &context.broker.cluster_id;
+    let settings = match (probe.link, context.image().operations.link(name)) {
+        (Some(link), _) if link.source.as_ref().is_none_or(|source| source.id != *own_id) => {
+            return Err(format!("the other cluster's link {name} does not mirror this cluster"));
+        }
+        (Some(link), _) if link.phase != Phase::Promoted => {
+            return Err(format!(
+                "the other cluster's link {name} is {}; promote it or fail it over first",
+                link.phase.name()
+            ));
+        }
+        (Some(link), _) | (None, Some(link)) => link.settings,
+        (None, None) => {
+            return Err(format!("neither cluster has a link {name}; name its topics with `ottla link demote`"));
+        }
+    };
+
+    (query.topics, query.groups) = (settings.topics.clone(), settings.groups.clone());
+    let reading = source.ask(&query).await?.map_err(|failure| failure.message)?;
+    let promoted = reading.topics.iter().filter_map(|(name, topic)| Some((name, topic, topic.promoted_ms?)));
+    let topics = promoted.map(|(name, topic, promoted_ms)| {
+        Ok(PromotedTopic {
+            name: name.clone(),
+            id: topic.id.clone(),
+            promoted_ms,
+            is_limited: *name != context.config.registry_topic,
+            partitions: promotion_offsets(topic)
+                .ok_or_else(|| format!("a partition of {name} has no leader at the other cluster"))?,
+        })
+    });
+
+    let is_linked =
+        |offsets: &private_api::links::GroupOffsets| offsets.keys().any(|it| reading.topics.contains_key(it));
+    Ok(PromotedSide {
+        topics: topics.collect::<Result<_, String>>()?,
+        groups: reading.groups.iter().filter(|(_, it)| is_linked(&it.offsets)).map(|(id, _)| id.clone()).collect(),
+        source: SourceCluster {
+            id: reading.cluster_id.clone(),
+            is_atomic: true,
+            producer_id_ceiling: reading.producer_id_ceiling,
+        },
+        settings,
+    })
+}
+
+/// A partition that was added after the promotion has only records of its own cluster.
+fn promotion_offsets(topic: &SourceTopic) -> Option<Vec<(i64, i64)>> {
+    topic
+        .partitions
+        .iter()
+        .map(|partition| partition.map(|it| (it.log_start, it.promotion_offset.unwrap_or(0))))
+        .collect()
+}

@@ -1,0 +1,150 @@
+//! Carries out a failover, and the start and the stop of a drill. None needs the source, and each step can be repeated.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::collections::Collect;
+use metadata::{Image, Topic};
+use private_api::links::{LinkUpdate, LinkedTopic, Phase, Standing, TopicState, Truncation, TruncationPurpose};
+
+use super::point::StoredPoint;
+use super::store::Store;
+use super::{Coordinator, RETRY_BACKOFF, Reports, version_of};
+use crate::context::reserved_id;
+
+const POLL_MIN: Duration = Duration::from_millis(20);
+const POLL_MAX: Duration = Duration::from_millis(500);
+
+impl Coordinator {
+    pub(super) async fn finish_phase(&self) {
+        loop {
+            let mut store = self.open_store().await;
+            if self.link.phase == Phase::Drill {
+                return self.watch_mirrors().await;
+            }
+            match Box::pin(self.run_phase(&mut store)).await {
+                Ok(()) => return,
+                Err(reason) => self.note_obstacle(reason),
+            }
+            self.context().sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    async fn run_phase(&self, store: &mut Store) -> Result<(), String> {
+        let stored = self.state.lock().stored.clone().expect("the store is open");
+        if self.link.phase == Phase::StartingDrill && stored.drill_id != self.link.drill_id {
+            self.save_groups(store, &stored).await?;
+        }
+
+        let mut poll = POLL_MIN;
+        while let Err(reason) = self.step_topics(&stored).await {
+            self.note_obstacle(reason);
+            self.context().sleep(poll).await;
+            poll = (poll * 5 / 4).min(POLL_MAX);
+        }
+
+        if self.link.phase == Phase::StoppingDrill && self.link.drill_id != 0 && stored.drill_id == self.link.drill_id {
+            self.restore_groups(store).await?;
+        }
+        self.update(vec![LinkUpdate::EndPhase]).await
+    }
+
+    /// Takes each topic one step further. Fails with what the phase waits for.
+    async fn step_topics(&self, stored: &StoredPoint) -> Result<(), String> {
+        let image = self.context().image();
+        let topics = self.topics(&image);
+        let reports = self.read_mirrors(&image, &topics).await;
+
+        let mut updates = Vec::new();
+        let mut obstacle = None;
+        for (name, of_topic @ (topic, linked)) in &topics {
+            let version = version_of(name, linked);
+            match linked.state {
+                TopicState::Promoted | TopicState::Drill | TopicState::Demoted => continue,
+                TopicState::Truncating(_) => match check_truncated(&image, of_topic, &reports) {
+                    Ok(()) => updates.push(LinkUpdate::EndTruncation(version)),
+                    Err(reason) => obstacle = Some(reason),
+                },
+                _ if self.link.phase == Phase::StoppingDrill => continue,
+                _ => {
+                    updates.push(LinkUpdate::FailOverTopic { topic: version, truncations: cuts(stored, topic, linked) })
+                }
+            }
+            obstacle.get_or_insert_with(|| format!("the controller has yet to change {name}"));
+        }
+
+        self.update(updates).await?;
+        obstacle.map_or(Ok(()), Err)
+    }
+
+    /// The held groups, each with the reserved group that keeps its offsets during a drill.
+    fn drill_groups(&self) -> Vec<(String, String)> {
+        let image = self.context().image();
+        let held = image.operations.groups_of_link(self.name()).filter(|(_, group)| group.state.is_held());
+        held.map(|(id, _)| (id.to_owned(), format!("{}.drill.{id}", reserved_id(self.name())))).collect()
+    }
+
+    /// The same transaction notes the drill, so that a successor cannot save offsets that the drill has changed.
+    async fn save_groups(&self, store: &mut Store, stored: &StoredPoint) -> Result<(), String> {
+        let groups = self.drill_groups();
+        store.load(groups.iter().flat_map(|(id, saved)| [id, saved])).await?;
+
+        let mut wanted = groups.iter().map(|(id, saved)| (saved.clone(), store.groups[id].clone())).collect_map();
+        wanted.insert(
+            reserved_id(self.name()),
+            StoredPoint { drill_id: self.link.drill_id, ..stored.clone() }.to_offsets(),
+        );
+        store.commit(wanted).await.map(drop)
+    }
+
+    async fn restore_groups(&self, store: &mut Store) -> Result<(), String> {
+        let groups = self.drill_groups();
+        store.load(groups.iter().flat_map(|(id, saved)| [id, saved])).await?;
+
+        // A group's coordinator may take a consumer's commit until it learns of the hold, so the saved offsets are
+        // written even if they seem to be there.
+        for (id, _) in &groups {
+            let entries =
+                store.groups.get_mut(id).into_iter().flat_map(BTreeMap::values_mut).flat_map(BTreeMap::values_mut);
+            entries.for_each(|(offset, _)| *offset = i64::MIN);
+        }
+        let wanted = groups.iter().map(|(id, saved)| (id.clone(), store.groups[saved].clone())).collect_map();
+        store.commit(wanted).await.map(drop)
+    }
+}
+
+/// No commit marker at or beyond the point may stay, since its transaction may lack another. A topic outside of the
+/// point keeps everything, which its `read_committed` consumers may have read.
+fn cuts(stored: &StoredPoint, topic: &Topic, linked: &LinkedTopic) -> BTreeMap<i32, Truncation> {
+    let of_topic = stored.topic(&topic.name, linked);
+    let end_of = |index: i32| of_topic.and_then(|it| it.partitions.get(&index)).map_or(0, |it| it.high_watermark);
+
+    let indexes = topic
+        .partitions
+        .iter()
+        .map(|(index, _)| index)
+        .filter(|_| linked.is_limited && stored.has(&topic.name, linked));
+    indexes.map(|index| (index, Truncation::AtCommitFrom(end_of(index)))).collect_map()
+}
+
+/// Fails unless every replica that could be elected has applied the topic's truncations.
+pub(super) fn check_truncated(
+    image: &Image,
+    (topic, linked): &(Arc<Topic>, LinkedTopic),
+    reports: &Reports,
+) -> Result<(), String> {
+    let truncates_all = linked.state == TopicState::Truncating(TruncationPurpose::DrillStop);
+    for (index, _) in topic.partitions.iter() {
+        let name = &topic.name;
+        let reason = match reports.get(&**name).and_then(|reports| reports.get(&index)).map(|ends| &ends.standing) {
+            Some(Standing::Ok) => continue,
+            Some(Standing::Waiting(reason)) => reason.as_str(),
+            Some(_) => "its followers have not applied its truncation, or its ISR is too small",
+            None => "no leader has applied its truncation",
+        };
+        if truncates_all || image.operations.link_truncation((topic.id, index)).is_some() {
+            return Err(format!("{name}-{index} waits, because {reason}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! Judges by a new recovery point whether a promotion would leave anything behind at the source.
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_services::channels::broker_channel::Purpose;
+use env::collections::Collect;
+use metadata::Topic;
+use private_api::links::{
+    LinkChange, LinkedTopic, Phase, PlanPromotion, PromotionPlan, SkipMirrorGap, Standing, TopicState,
+};
+
+use super::point::{CommittedPoint, partitions_of};
+use super::{Coordinator, LinkedTopics, version_of};
+
+/// A topic that has had no record for this long has no busy producer.
+const STILL_FOR: Duration = Duration::from_secs(3);
+const OBSTACLES_MAX: usize = 20;
+
+impl Coordinator {
+    pub async fn plan_promotion(&self, query: &PlanPromotion) -> Result<PromotionPlan, String> {
+        let (name, is_whole) = (self.name(), query.topics.is_empty() && query.groups.is_empty());
+        let nothing = LinkChange::Promote { topics: Vec::new(), groups: Vec::new(), is_whole };
+        let mut plan = PromotionPlan { change: nothing, obstacles: Vec::new(), warnings: Vec::new() };
+        match self.link.phase {
+            Phase::Mirroring => {}
+            Phase::Promoted => return Ok(plan),
+            phase => return Err(format!("the link {name} is not mirroring, but {}", phase.name())),
+        }
+
+        let fresh = match self.fresh_point().await {
+            Ok(fresh) => fresh,
+            Err(reason) => {
+                plan.obstacles.push(format!("The link has no current recovery point, because {reason}."));
+                return Ok(plan);
+            }
+        };
+        let image = self.context().image();
+        let topics = self.topics(&image);
+        let groups = image.operations.groups_of_link(name).map(|(id, it)| (id.to_owned(), it.state)).collect_map();
+        if let Some(unknown) = query.topics.iter().find(|topic| !topics.contains_key(*topic)) {
+            return Err(format!("the link {name} has no topic {unknown:.249}"));
+        }
+        if let Some(unknown) = query.groups.iter().find(|group| !groups.contains_key(*group)) {
+            return Err(format!("the link {name} has no group {unknown:.200}"));
+        }
+
+        let is_chosen = |name: &String| is_whole || query.topics.contains(name);
+        let chosen: Vec<_> =
+            topics.iter().filter(|(name, (_, it))| is_chosen(name) && it.state != TopicState::Promoted).collect();
+        for (_, (topic, linked)) in &chosen {
+            plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query.accepts_gap).await.err());
+        }
+
+        // A topic's groups move with it.
+        let reads_chosen =
+            |id: &String| fresh.point.reading.groups.get(id).is_some_and(|it| it.offsets.keys().any(is_chosen));
+        let held = groups.iter().filter(|(_, state)| state.is_held()).map(|(id, _)| id);
+        let opened: BTreeSet<&String> =
+            held.filter(|id| is_whole || query.groups.contains(id) || reads_chosen(id)).collect_set();
+        plan.obstacles.extend(opened.iter().filter_map(|id| check_group(&fresh, &topics, id).err()));
+        plan.obstacles.truncate(OBSTACLES_MAX);
+
+        if is_whole {
+            let mut omissions = self.state.lock().omissions.clone();
+            omissions.orphans.clear();
+            plan.warnings = omissions.sentences(name);
+        }
+        let topics = chosen.iter().map(|(name, (_, linked))| version_of(name, linked)).collect();
+        plan.change = LinkChange::Promote { topics, groups: opened.into_iter().cloned().collect(), is_whole };
+        Ok(plan)
+    }
+
+    async fn check_topic(
+        &self,
+        fresh: &CommittedPoint,
+        topic: &Topic,
+        linked: &LinkedTopic,
+        accepts_gap: bool,
+    ) -> Result<(), String> {
+        let (link, name) = (self.name(), &*topic.name);
+        // The mirror is all that is left of a topic that the source has deleted.
+        let Some(found) = fresh.point.reading.topics.get(name) else { return Ok(()) };
+        if let TopicState::Stopped(reason) = &linked.state {
+            return Err(format!(
+                "The topic {name} has stopped. {} Run `ottla link repair {link} {name}`.",
+                reason.text
+            ));
+        }
+        if !fresh.inside.contains(name) {
+            return Err(format!("The first copy of {name} has not caught up."));
+        }
+
+        let is_final = partitions_of(found).all(|(_, partition)| partition.is_final);
+        let is_demoted = found.role == private_api::links::SourceRole::Demoted;
+        if !is_final && (is_demoted || fresh.point.still_for[name] < STILL_FOR) {
+            return Err(format!(
+                "The source has had records or markers for {name} within 3 s. Stop or move its producers."
+            ));
+        }
+
+        for (index, source) in partitions_of(found) {
+            if source.last_stable_offset < source.high_watermark {
+                return Err(format!(
+                    "{name}-{index} has a transaction open at the source, at offset {}.",
+                    source.last_stable_offset
+                ));
+            }
+
+            let ends = fresh.reports.get(name).and_then(|reports| reports.get(&index));
+            let ends = ends.ok_or_else(|| format!("{name}-{index} has no leader here."))?;
+            if ends.standing == Standing::EndsInGap(source.high_watermark) && ends.log_end < source.high_watermark {
+                let leader =
+                    topic.partitions.find(index).and_then(|partition| partition.leader).filter(|_| accepts_gap);
+                let query = SkipMirrorGap {
+                    name: link.to_owned(),
+                    topic: name.to_owned(),
+                    partition: index,
+                    end: source.high_watermark,
+                };
+                if let Some(leader) = leader {
+                    self.context().ask(leader, Purpose::LinkCoordinator, &query).await?;
+                }
+                return Err(format!(
+                    "The source has no batch for the last offsets of {name}-{index}. --accept-gap skips them."
+                ));
+            }
+            if (ends.high_watermark, ends.log_end) != (source.high_watermark, source.high_watermark) {
+                return Err(format!(
+                    "{name}-{index} ends at {} here, and at {} at the source.",
+                    ends.log_end, source.high_watermark
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_group(fresh: &CommittedPoint, topics: &LinkedTopics, id: &str) -> Result<(), String> {
+    let Some(group) = fresh.point.reading.groups.get(id) else { return Ok(()) };
+    if group.is_active {
+        return Err(format!("The group {id:.200} has members at the source. Stop or move them."));
+    }
+    if group.is_unstable {
+        return Err(format!("The group {id:.200} has offsets in an open transaction at the source."));
+    }
+
+    // Its offsets in a topic that is still being copied are not the source's yet.
+    let is_behind = |name: &&String| {
+        topics.get(*name).is_some_and(|(_, it)| it.state.is_fetched()) && !fresh.inside.contains(*name)
+    };
+    match group.offsets.keys().find(is_behind) {
+        Some(name) => Err(format!("The group {id:.200} reads {name}, whose first copy has not caught up.")),
+        None => Ok(()),
+    }
+}

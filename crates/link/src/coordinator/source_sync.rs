@@ -1,0 +1,293 @@
+//! Gives this cluster the topics, partitions, configs, groups and ACLs of a reading. It writes only differences, and
+//! adopts no name that exists here.
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::Topics;
+use env::Instant;
+use env::collections::Collect;
+use metadata::Image;
+use private_api::links::{
+    GROUPS_MAX, GroupState, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape,
+    TopicState,
+};
+use protocol::ErrorCode;
+
+use super::point::partitions_of;
+use super::{Coordinator, LinkedTopics, store, version_of};
+use crate::context::some_of;
+use crate::source::catalog::{self, Configs};
+use crate::source::is_replaced;
+
+/// How often configs and ACLs are compared, and what was left out is tried again.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
+const METADATA_WAIT: Duration = Duration::from_secs(10);
+/// The source's leader epoch is stored again when it has risen this far. A promotion leaves room for much more.
+const EPOCH_STEP: i32 = 1_000;
+
+#[derive(Default)]
+pub(super) struct SourceSync {
+    compared_at: Option<Instant>,
+    omissions: Omissions,
+}
+
+/// What the link leaves out, and why.
+#[derive(Clone, Default)]
+pub(super) struct Omissions {
+    pub topics: BTreeMap<String, String>,
+    pub groups: BTreeMap<String, String>,
+    pub acls: Option<String>,
+    /// The mirrors whose topics the source no longer has.
+    pub orphans: BTreeSet<String>,
+}
+
+impl SourceSync {
+    pub async fn follow(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+        let now = coordinator.context().now();
+        let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL);
+
+        self.find_orphans(coordinator, reading).await?;
+        self.follow_topics(coordinator, reading, is_due).await?;
+        self.follow_groups(coordinator, reading, is_due).await?;
+        if is_due {
+            self.omissions.acls = follow_acls(coordinator).await.err();
+            self.compared_at = Some(now);
+        }
+        coordinator.state.lock().omissions = self.omissions.clone();
+        Ok(())
+    }
+
+    /// A topic that the link may no longer describe is missing from a listing too, and the point must wait for that one.
+    async fn find_orphans(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+        let mut topics = coordinator.topics(&coordinator.context().image());
+        topics.retain(|name, (_, linked)| linked.state.is_fetched() && !reading.topics.contains_key(name));
+        let names: Vec<String> = topics.into_keys().collect();
+
+        if !names.is_empty() {
+            let wanted = Topics::Named { names: &names, create: false };
+            let (_, cluster) = coordinator.source.metadata(wanted, Some(&reading.cluster_id)).await?;
+            let hidden: Vec<_> =
+                cluster.topics.iter().filter(|it| it.error != ErrorCode::UnknownTopicOrPartition).collect();
+            if !hidden.is_empty() {
+                let names = some_of(hidden.iter().map(|topic| &topic.name));
+                return Err(format!(
+                    "it does not list the topics {names}; give the link Read and DescribeConfigs on them"
+                ));
+            }
+        }
+        self.omissions.orphans = names.into_iter().collect_set();
+        Ok(())
+    }
+
+    async fn follow_topics(
+        &mut self,
+        coordinator: &Coordinator,
+        reading: &SourceReading,
+        is_due: bool,
+    ) -> Result<(), String> {
+        let (context, image) = (coordinator.context(), coordinator.context().image());
+        let topics = coordinator.topics(&image);
+        let has_listed = image.operations.link(coordinator.name()).is_some_and(|link| link.has_listed_topics);
+
+        let mut omitted = self.omissions.topics.clone();
+        omitted.retain(|name, _| !is_due && reading.topics.contains_key(name));
+        let mut updates: Vec<(&String, LinkUpdate)> = Vec::new();
+        let mut to_describe = Vec::new();
+        for (name, found) in &reading.topics {
+            match topics.get(name) {
+                Some((_, linked)) if !linked.state.is_fetched() => {}
+                Some((_, linked)) if is_replaced(linked.source_id.as_ref(), found.id.as_ref()) => {
+                    updates.push((name, stop_replaced(name, linked)));
+                }
+                _ if omitted.contains_key(name) => {}
+                Some((topic, linked)) => {
+                    let has_grown = found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);
+                    to_describe.extend((is_due || has_grown).then_some(name));
+                }
+                None => match obstacle_to_mirror(&image, name, found) {
+                    Some(reason) => drop(omitted.insert(name.clone(), reason.to_owned())),
+                    None => to_describe.push(name),
+                },
+            }
+        }
+
+        let mut configs = coordinator.source.topic_configs(&to_describe).await?;
+        for name in to_describe {
+            match configs.remove(name).ok_or_else(|| format!("it does not describe the topic {name}"))? {
+                Ok(configs) => {
+                    let is_new = has_listed && !self.omissions.topics.contains_key(name);
+                    let update =
+                        topic_update(coordinator, &image, &topics, (name, &reading.topics[name]), configs, is_new);
+                    updates.extend(update.map(|update| (name, update)));
+                }
+                Err(reason) => drop(omitted.insert(name.clone(), reason)),
+            }
+        }
+
+        let (names, mut updates): (Vec<&String>, Vec<LinkUpdate>) = updates.into_iter().unzip();
+        updates.extend((!has_listed).then_some(LinkUpdate::NoteTopicsListed));
+        let refusals = context.update(coordinator.name(), coordinator.link.version, updates).await?;
+        omitted.extend(names.iter().zip(refusals).filter_map(|(name, refusal)| Some((name.to_string(), refusal?))));
+        self.omissions.topics = omitted;
+
+        let is_applied = |image: &Image, name: &String| {
+            let Some((topic, linked)) = image.linked_topic_by_name(name) else { return false };
+            !linked.state.is_fetched() || topic.partitions.len() >= reading.topics[name].partitions.len()
+        };
+        let has_all = |image: &Image| {
+            names.iter().all(|name| self.omissions.topics.contains_key(*name) || is_applied(image, name))
+        };
+        context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
+    }
+
+    async fn follow_groups(
+        &mut self,
+        coordinator: &Coordinator,
+        reading: &SourceReading,
+        is_due: bool,
+    ) -> Result<(), String> {
+        let (context, image) = (coordinator.context(), coordinator.context().image());
+        let topics = coordinator.topics(&image);
+        let known = image.operations.groups_of_link(coordinator.name()).map(|(id, it)| (id, it.state)).collect_map();
+
+        let mut changes: Vec<(String, GroupState)> = Vec::new();
+        for (id, state) in known.iter().filter(|(_, state)| state.is_held()) {
+            let wanted = if reading.groups.contains_key(*id) { GroupState::Held } else { GroupState::Expiring };
+            changes.extend((wanted != *state).then(|| (id.to_string(), wanted)));
+        }
+
+        let omitted = &mut self.omissions.groups;
+        omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
+        let is_mirrored = |topic: &String| topics.get(topic).is_some_and(|(_, it)| it.state != TopicState::Promoted);
+        let new = (reading.groups.iter()).filter(|(id, group)| {
+            !known.contains_key(id.as_str()) && !omitted.contains_key(*id) && group.offsets.keys().any(is_mirrored)
+        });
+
+        let mut room = GROUPS_MAX.saturating_sub(known.len());
+        for (id, local) in store::read_groups(context, new.map(|(id, _)| id.clone()).collect()).await? {
+            if local.is_some() {
+                omitted.insert(
+                    id,
+                    "a group of that name exists here; delete it, or exclude it with `ottla link alter`".into(),
+                );
+            } else if room == 0 {
+                omitted
+                    .insert(id, format!("a link can have {GROUPS_MAX} groups; exclude some with `ottla link alter`"));
+            } else {
+                room -= 1;
+                changes.push((id, GroupState::Held));
+            }
+        }
+
+        let updates = changes.iter().map(|(id, state)| LinkUpdate::SetGroup { id: id.clone(), state: Some(*state) });
+        let refusals = context.update(coordinator.name(), coordinator.link.version, updates.collect()).await?;
+        omitted.extend(changes.iter().zip(refusals).filter_map(|((id, _), refusal)| Some((id.clone(), refusal?))));
+
+        let has_all = |image: &Image| {
+            let is_applied = |id, state| image.operations.linked_group(id).is_some_and(|group| group.state == state);
+            changes.iter().all(|(id, state)| omitted.contains_key(id) || is_applied(id, *state))
+        };
+        context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
+    }
+}
+
+fn lagging_metadata() -> String {
+    "the metadata of the link's coordinator lags behind the controller's".to_owned()
+}
+
+pub(crate) fn obstacle_to_mirror(image: &Image, name: &str, found: &SourceTopic) -> Option<&'static str> {
+    match () {
+        () if image.topics.by_name(name).is_some() => {
+            Some("a topic of that name exists here; delete it, or leave it out with --exclude-topics")
+        }
+        () if found.role == SourceRole::Mirror => {
+            Some("it is a mirror at the source; leave it out with --exclude-topics")
+        }
+        () => None,
+    }
+}
+
+fn stop_replaced(name: &str, linked: &LinkedTopic) -> LinkUpdate {
+    let text = "The source has deleted the topic, and has another of its name.".to_owned();
+    let reason = StopReason { text, needs_new_copy: true };
+    LinkUpdate::Stop { topic: version_of(name, linked), reason, since_ms: linked.since_ms }
+}
+
+fn highest_epoch(found: &SourceTopic) -> i32 {
+    partitions_of(found).map(|(_, partition)| partition.leader_epoch).max().unwrap_or(0)
+}
+
+fn has_new_epoch(found: &SourceTopic, linked: &LinkedTopic) -> bool {
+    highest_epoch(found) > linked.source_epoch.saturating_add(EPOCH_STEP)
+}
+
+fn topic_update(
+    coordinator: &Coordinator,
+    image: &Image,
+    topics: &LinkedTopics,
+    (name, found): (&String, &SourceTopic),
+    configs: Configs,
+    is_new: bool,
+) -> Option<LinkUpdate> {
+    let has_other_configs = !catalog::differing_keys(image, name, &configs).is_empty();
+    let shape = TopicShape { partitions: found.partitions.len() as i32, configs, source_epoch: highest_epoch(found) };
+
+    if let Some((topic, linked)) = topics.get(name) {
+        let differs =
+            has_other_configs || found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);
+        return differs.then(|| LinkUpdate::ReshapeTopic { topic: version_of(name, linked), shape });
+    }
+
+    let brokers = i16::try_from(image.brokers.iter().count()).unwrap_or(i16::MAX);
+    Some(LinkUpdate::CreateTopic {
+        name: name.clone(),
+        shape,
+        source_id: found.id.clone(),
+        replication_factor: coordinator
+            .link
+            .settings
+            .replication_factor
+            .unwrap_or(found.replication_factor.min(brokers).max(1)),
+        is_limited: coordinator.link.is_atomic() && *name != coordinator.context().config.registry_topic,
+        is_new,
+    })
+}
+
+/// An empty listing removes nothing, since it may come from a broker that has not loaded its ACLs.
+async fn follow_acls(coordinator: &Coordinator) -> Result<(), String> {
+    if !coordinator.link.settings.copies_acls || coordinator.link.has_promoted {
+        return Ok(());
+    }
+    let wanted = coordinator.source.acls().await?;
+    let local = catalog::local_acls(&coordinator.context().image());
+
+    let created = wanted.difference(&local).cloned().map(LinkUpdate::CreateAcl);
+    let deleted = local.difference(&wanted).filter(|_| !wanted.is_empty()).cloned().map(LinkUpdate::DeleteAcl);
+    coordinator.update(created.chain(deleted).collect()).await
+}
+
+impl Omissions {
+    /// Each is a sentence about the link `link`.
+    pub fn sentences(&self, link: &str) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for (what, omitted) in [("topics", &self.topics), ("groups", &self.groups)] {
+            let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+            for (name, reason) in omitted {
+                by_reason.entry(reason.trim_end_matches('.')).or_default().push(format!("{name:.249}"));
+            }
+            let of_reason =
+                |(reason, names)| format!("the link {link} does not follow the {what} {}: {reason}", some_of(names));
+            sentences.extend(by_reason.into_iter().take(10).map(of_reason));
+        }
+
+        sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
+        if !self.orphans.is_empty() {
+            sentences.push(format!(
+                "the source of the link {link} no longer has the topics {}; keep their mirrors with `ottla link promote {link} \
+                 --topic`, or delete them with `ottla link alter {link} --exclude-topics` and --delete-mirrors",
+                some_of(&self.orphans)
+            ));
+        }
+        sentences
+    }
+}

@@ -1,0 +1,287 @@
+//! What a link says about itself, in `ottla link status` and in health.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::collections::Collect;
+use metadata::Image;
+use private_api::health::Notice;
+use private_api::health_codes::Code;
+use private_api::links::{
+    Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, Standing, TopicState, TopicStatus,
+};
+
+use super::point::{Point, partitions_of};
+use super::{Coordinator, LinkedTopics, Reports, State};
+use crate::context::{Context, some_of};
+
+/// A recovery point of this age is a problem.
+const POINT_AGE_MAX: Duration = Duration::from_secs(60);
+/// Health tells of a failure that has lasted this long, which no election or restart does. The status tells at once.
+const HEALTH_GRACE: Duration = Duration::from_secs(15);
+const STATUS_GRACE: Duration = Duration::from_secs(2);
+/// The time left is estimated from this many samples of the lag, a second apart.
+const LAG_SAMPLES_MAX: usize = 30;
+/// How many stopped topics have notices of their own.
+const STOPPED_MAX: usize = 10;
+
+/// What any broker knows of a link from the metadata.
+pub(crate) fn unmeasured_status(context: &Context, image: &Image, name: &str, link: Link) -> LinkStatus {
+    let status_of = |(topic, linked): (&Arc<metadata::Topic>, LinkedTopic)| TopicStatus {
+        name: topic.name.to_string(),
+        linked,
+        partitions: topic.partitions.len(),
+        lag_records: None,
+        is_in_point: false,
+        promotion_offsets: BTreeMap::new(),
+    };
+    let topics = image.topics_of_link(name).map(status_of).map(|it| (it.name.clone(), it)).collect_map();
+    let groups: Vec<bool> = image.operations.groups_of_link(name).map(|(_, group)| group.state.is_held()).collect();
+    let coordinator = context.coordinator_of(image, name).map(|(broker, _)| broker.0);
+
+    LinkStatus {
+        name: name.to_owned(),
+        link,
+        coordinator,
+        topics: topics.into_values().collect(),
+        held_groups: groups.iter().filter(|is_held| **is_held).count(),
+        open_groups: groups.iter().filter(|is_held| !**is_held).count(),
+        problems: coordinator.is_none().then(|| no_coordinator(name)).into_iter().collect(),
+        ..LinkStatus::default()
+    }
+}
+
+pub(crate) fn no_coordinator(link: &str) -> String {
+    format!(
+        "the link {link} has no coordinator, because its partition of __transaction_state is missing or has no leader; \
+         start the brokers that are down, or lower transaction.state.log.replication.factor to their number"
+    )
+}
+
+impl Coordinator {
+    pub fn status(&self) -> LinkStatus {
+        let image = self.context().image();
+        let link = image.operations.link(self.name()).filter(|it| it.version == self.link.version);
+        let mut status =
+            unmeasured_status(self.context(), &image, self.name(), link.unwrap_or_else(|| self.link.clone()));
+        status.problems = self.notices_after(STATUS_GRACE).into_iter().map(|notice| notice.text).collect();
+
+        let state = self.state.lock();
+        for topic in &mut status.topics {
+            let TopicStatus { name, linked, .. } = &*topic;
+            let reports = state.reports.get(name).into_iter().flatten();
+            let promotion_offsets =
+                reports.filter_map(|(index, ends)| Some((*index, ends.promotion_offset?))).collect_map();
+            let lag_records = state.latest.as_ref().and_then(|latest| lag_of(latest, &state.reports, name, linked));
+            let is_stored = state.stored.as_ref().is_some_and(|stored| stored.topic(name, linked).is_some());
+            let is_in_point = is_stored && linked.state == TopicState::Mirror;
+            (topic.promotion_offsets, topic.lag_records, topic.is_in_point) =
+                (promotion_offsets, lag_records, is_in_point);
+        }
+
+        let mut fetched = status.topics.iter().filter(|topic| topic.linked.state.is_fetched());
+        status.lag_records =
+            state.latest.as_ref().and_then(|_| fetched.try_fold(0, |sum, it| Some(sum + it.lag_records?)));
+        status.time_left_ms = status.lag_records.and_then(|lag| time_left(&state, lag)).map(|it| it.as_millis() as u64);
+        status.recovery_point_age_ms = self.point_age(&state).map(|age| age.as_millis() as u64);
+        status.is_measured = true;
+        status
+    }
+
+    pub fn notices(&self) -> Vec<Notice> {
+        self.notices_after(HEALTH_GRACE)
+    }
+
+    /// A point from before the link was created or reversed is not this link's.
+    fn point_age(&self, state: &State) -> Option<Duration> {
+        let stored = state.stored.as_ref()?;
+        let image = self.context().image();
+        let is_own = state.committed.is_some()
+            || image.topics_of_link(self.name()).any(|(it, linked)| stored.topic(&it.name, &linked).is_some());
+        let taken_ms = stored.taken_ms.filter(|_| is_own)?;
+        Some(Duration::from_millis((self.context().wall_ms() - taken_ms).max(0) as u64))
+    }
+
+    pub(super) fn note_reports(&self, topics: &LinkedTopics, reports: &Arc<Reports>) {
+        let now = self.context().now();
+        let mut state = self.state.lock();
+        state.reports = reports.clone();
+
+        let is_waiting = waiting(&state, topics).next().is_some();
+        state.waiting_since = is_waiting.then(|| state.waiting_since.unwrap_or(now));
+
+        let is_due = state.lags.back().is_none_or(|(at, _)| now.since(*at) >= Duration::from_secs(1));
+        if let Some(latest) = state.latest.clone().filter(|_| is_due) {
+            let lag = topics.iter().filter_map(|(name, (_, linked))| lag_of(&latest, reports, name, linked)).sum();
+            if state.lags.len() == LAG_SAMPLES_MAX {
+                state.lags.pop_front();
+            }
+            state.lags.push_back((now, lag));
+        }
+    }
+
+    fn notices_after(&self, grace: Duration) -> Vec<Notice> {
+        let (name, topics) = (self.name(), self.topics(&self.context().image()));
+        let state = self.state.lock();
+        let mut notices = Vec::new();
+
+        let idle = |text: &str| {
+            Notice::new(Code::LinkNotMirroring, format!("the link {name} mirrors nothing, because {text}"))
+        };
+        match self.link.phase {
+            Phase::Mirroring if self.link.is_paused => {
+                notices.push(idle(&format!("it is paused; run `ottla link resume {name}`")))
+            }
+            Phase::Mirroring => self.note_mirroring(&state, &topics, grace, &mut notices),
+            Phase::Drill => notices.push(idle(&format!("it is in a drill; run `ottla link drill stop {name}`"))),
+            Phase::Demoted => notices.push(idle(&format!(
+                "this cluster is demoted; run `ottla link reverse {name}`, or `ottla link demote {name} --undo`"
+            ))),
+            Phase::Promoted => {}
+            phase => {
+                let obstacle = state.obstacle.as_ref().filter(|_| self.context().now().since(self.started_at) >= grace);
+                let escape =
+                    if phase == Phase::FailingOver { "; `ottla link failover --latest` does not wait" } else { "" };
+                let text =
+                    obstacle.map(|obstacle| format!("the link {name} is still {}: {obstacle}{escape}", phase.name()));
+                notices.extend(Code::LinkBehind.notices(text));
+            }
+        }
+
+        let stopped = topics.iter().filter_map(|(topic, (_, linked))| match &linked.state {
+            TopicState::Stopped(reason) => Some(format!(
+                "the mirror {topic} has stopped, and keeps its records. {} `ottla link repair {name} {topic}` follows the \
+                 source again, and `ottla link failover {name}` opens the mirrors instead",
+                reason.text
+            )),
+            _ => None,
+        });
+        notices.extend(Code::MirrorStopped.notices(stopped.take(STOPPED_MAX)));
+        notices.extend(Code::LinkWritesOnBothSides.notices(self.writes_on_both_sides(&state, &topics)));
+
+        let refusing = state.reports.iter().filter(|(topic, partitions)| {
+            let is_closed =
+                topics.get(*topic).is_some_and(|(_, it)| !matches!(it.state, TopicState::Promoted | TopicState::Drill));
+            is_closed && partitions.values().any(|ends| ends.has_waiting_producer)
+        });
+        let refusing = some_of(refusing.map(|(topic, _)| topic));
+        if !refusing.is_empty() {
+            let text = format!(
+                "producers wait at {refusing}, which the link {name} keeps read-only; move them, or promote it"
+            );
+            notices.push(Notice::new(Code::MirrorRefusesProducers, text));
+        }
+        notices
+    }
+
+    fn note_mirroring(&self, state: &State, topics: &LinkedTopics, grace: Duration, notices: &mut Vec<Notice>) {
+        let (name, now) = (self.name(), self.context().now());
+        let failure = state.source_failure.as_ref().filter(|(since, _)| now.since(*since) >= grace);
+        let failure = failure.map(|(_, reason)| format!("the link {name} cannot read its source: {reason}"));
+        let is_source_failing = failure.is_some();
+        notices.extend(Code::LinkSourceFails.notices(failure));
+
+        // A new coordinator needs a moment to find out why the point is old.
+        let coordinated_for = now.since(self.started_at);
+        let age = self.point_age(state).unwrap_or(coordinated_for);
+        if age > POINT_AGE_MAX && coordinated_for >= grace {
+            let text =
+                format!("the recovery point of the link {name} is {} s old, because {}", age.as_secs(), state.stall());
+            notices.push(Notice::new(Code::LinkBehind, text));
+        }
+
+        let has_lasted = state.waiting_since.is_some_and(|since| now.since(since) >= grace) && !is_source_failing;
+        if let Some((topic, index, reason)) = waiting(state, topics).next().filter(|_| has_lasted) {
+            let count = waiting(state, topics).count();
+            let text = format!("{count} mirrors of the link {name} wait, such as {topic}-{index}, because {reason}");
+            notices.push(Notice::new(Code::LinkBehind, text));
+        }
+
+        let near = some_of(
+            topics.keys().filter(|topic| age > grace.max(HEALTH_GRACE) && is_near_retention(state, topics, topic)),
+        );
+        if !near.is_empty() {
+            let text = format!(
+                "retention at the source of the link {name} is about to overtake {near}; raise it there, or --rate here"
+            );
+            notices.push(Notice::new(Code::LinkBehind, text));
+        }
+        notices.extend(Code::LinkIncomplete.notices(state.omissions.sentences(name)));
+    }
+
+    fn writes_on_both_sides(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
+        let latest = state.latest.as_ref()?;
+        let has_more = |name: &String, linked: &LinkedTopic| {
+            let Some(found) = latest.topic(name, linked).filter(|it| it.role == SourceRole::Writable) else {
+                return false;
+            };
+            let promotion_offset = |index| ends_of(&state.reports, name, index)?.promotion_offset;
+            partitions_of(found)
+                .any(|(index, it)| promotion_offset(index).is_some_and(|offset| it.high_watermark > offset))
+        };
+        let written = topics.iter().filter(|(name, (_, it))| it.state == TopicState::Promoted && has_more(name, it));
+        let (name, written) = (self.name(), some_of(written.map(|(name, _)| name)));
+
+        let remedy = match self.link.is_atomic() && self.link.phase == Phase::Promoted {
+            true => format!("run `ottla link reverse {name}` there, which sets them aside"),
+            false => format!(
+                "move its producers, copy the records from the offsets in `ottla link status {name}` on, and delete the link"
+            ),
+        };
+        (!written.is_empty())
+            .then(|| format!("the source of the link {name} has records of {written} beyond the promotion; {remedy}"))
+    }
+}
+
+fn ends_of<'a>(reports: &'a Reports, topic: &str, index: i32) -> Option<&'a MirrorEnds> {
+    reports.get(topic)?.get(&index)
+}
+
+/// The mirrors that wait, with the reason. Those of a topic that the source has deleted have a notice of their own.
+fn waiting<'a>(state: &'a State, topics: &'a LinkedTopics) -> impl Iterator<Item = (&'a String, i32, &'a String)> {
+    let is_fetched = |name: &String| {
+        topics.get(name).is_some_and(|(_, linked)| linked.state.is_fetched()) && !state.omissions.orphans.contains(name)
+    };
+    state.reports.iter().filter(move |(name, _)| is_fetched(name)).flat_map(|(name, partitions)| {
+        partitions.iter().filter_map(move |(index, ends)| match &ends.standing {
+            Standing::Waiting(reason) => Some((name, *index, reason)),
+            _ => None,
+        })
+    })
+}
+
+fn lag_of(latest: &Point, reports: &Reports, name: &str, linked: &LinkedTopic) -> Option<u64> {
+    linked.state.is_fetched().then_some(())?;
+    let lags = latest.topic(name, linked).into_iter().flat_map(partitions_of).map(|(index, source)| {
+        let mirrored_end = ends_of(reports, name, index)?.high_watermark.max(source.log_start);
+        Some((source.high_watermark - mirrored_end).max(0) as u64)
+    });
+    lags.sum()
+}
+
+/// Whether a mirror that had caught up has fallen back into the oldest tenth of its source's records.
+fn is_near_retention(state: &State, topics: &LinkedTopics, name: &String) -> bool {
+    let linked = &topics[name].1;
+    let found = state
+        .latest
+        .as_ref()
+        .and_then(|latest| latest.topic(name, linked))
+        .filter(|_| linked.state == TopicState::Mirror);
+    found.into_iter().flat_map(partitions_of).any(|(index, source)| {
+        let margin = (source.high_watermark - source.log_start) / 10;
+        source.log_start > 0
+            && ends_of(&state.reports, name, index).is_some_and(|it| it.log_end < source.log_start + margin)
+    })
+}
+
+fn time_left(state: &State, lag: u64) -> Option<Duration> {
+    if lag == 0 {
+        return Some(Duration::ZERO);
+    }
+
+    // The lag rises at first, as the leaders of new mirrors begin to report.
+    let (highest_at, highest) = *state.lags.iter().max_by_key(|(_, lag)| *lag)?;
+    let (last_at, last) = *state.lags.back()?;
+    let per_second = (highest - last) as f64 / last_at.since(highest_at).as_secs_f64();
+    Duration::try_from_secs_f64(lag as f64 / per_second).ok()
+}

@@ -1,0 +1,367 @@
+//! Where a mirror goes on in its source's log. A new cursor first fetches the mirror's last batch again, and compares
+//! the two. A source that differs stops the mirror, which may have the only copy of its records.
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_services::error_codes;
+use bytes::Bytes;
+use connections::describe_error;
+use env::Instant;
+use planted_bugs::planted;
+use private_api::links::{BatchMark, Likeness, Standing, StopReason, TopicState};
+use protocol::fetch_response::PartitionData;
+use protocol::{ErrorCode, Records};
+use record::builder::end_txn_marker;
+use record::control_records::EndTxnMarker;
+use record::{BatchError, BatchMut, BatchView, Batches, Offset, Timestamp};
+use replication::partition::AppendError;
+
+use super::mirror::Mirror;
+use crate::context::Context;
+
+/// A mirror waits while its followers lack more than this.
+const UNREPLICATED_BYTES_MAX: u64 = 16 << 20;
+/// A compacted source that sends no batch for this long, although its end is higher, has none.
+const GAP_AFTER: Duration = Duration::from_secs(2);
+/// A mirror may always be this far behind a compacted source, or a topic with a tiny `delete.retention.ms` could never
+/// be copied.
+pub(crate) const COMPACTED_LAG_MS_MIN: i64 = 60_000;
+
+pub(super) struct Cursor {
+    mirror: Arc<Mirror>,
+    /// The mirror's log end offset.
+    end: Offset,
+    position: Position,
+    /// The source's high watermark, once it has told it.
+    source_end: Option<Offset>,
+    starved_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy)]
+enum Position {
+    /// The source has yet to send this batch, which is the mirror's last.
+    Comparing(BatchMark),
+    Following,
+    /// The source's log starts at this offset, beyond the mirror's end. Its first batch may begin below it.
+    Skipping(Offset),
+}
+
+pub(super) enum Setback {
+    /// The source's log may not contain the fetch offset.
+    InDoubt,
+    Retry,
+    StaleMetadata(String),
+    Stop(StopReason),
+    Wait(String),
+}
+
+impl Cursor {
+    pub async fn open(context: &Context, mirror: Arc<Mirror>) -> Result<Cursor, Setback> {
+        if let Standing::Stopped(reason) = mirror.standing() {
+            return Err(Setback::Stop(reason));
+        }
+        let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| Setback::Retry)?;
+        let log = mirror.replica.log();
+        let mut cursor =
+            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, starved_since: None };
+
+        if log.lacks_values_since() == Some(cursor.mirror.epoch) {
+            return Err(cursor.stop("was elected before it had all values of its compacted log", true));
+        }
+        if context.broker.replicas.is_too_full_to_mirror(&cursor.mirror.replica) {
+            return Err(Setback::Wait("its disk is fuller than ottla.balance.disk.percent.max; add space".to_owned()));
+        }
+        planted!(SkipContinuityCheck => return Ok(cursor));
+
+        if ends.local_start < ends.log_end {
+            let chunk = log.read_chunk(ends.log_end - 1..ends.log_end).await.ok().and_then(Result::ok);
+            let chunk = chunk.ok_or_else(|| Setback::Wait("its last batch cannot be read".to_owned()))?;
+            let last = Batches::new(&chunk.batches).map_while(Result::ok).last().map(|batch| mark_of(&batch));
+            // An empty batch may be the mirror's own, for a gap.
+            if let Some(last) = last.filter(|last| last.record_count > 0 && last.next_offset == ends.log_end.0) {
+                cursor.position = Position::Comparing(last);
+            }
+        }
+        Ok(cursor)
+    }
+
+    /// The source has had nothing new until `responded_ms`, if it had nothing in its last response about this partition.
+    pub fn close(self, responded_ms: i64) {
+        self.note_idle_until(responded_ms);
+    }
+
+    fn note_idle_until(&self, responded_ms: i64) {
+        if self.source_end == Some(self.end) {
+            self.mirror.note_caught_up(responded_ms);
+        }
+    }
+
+    pub fn fetch_offset(&self) -> Offset {
+        match self.position {
+            Position::Comparing(_) => self.end - 1,
+            Position::Following => self.end,
+            Position::Skipping(start) => start,
+        }
+    }
+
+    pub fn must_wait(&self) -> bool {
+        let Ok(ends) = self.mirror.replica.ends(None) else { return false };
+        ends.high_watermark < ends.log_end
+            && self.mirror.replica.log().size_bytes_from(ends.high_watermark) > UNREPLICATED_BYTES_MAX
+    }
+
+    pub fn is_starved(&self) -> bool {
+        self.starved_since.is_some()
+    }
+
+    /// An empty response never means the end of a log that is not compacted, since its records may be in a bucket.
+    pub fn judge_starvation(&mut self, now: Instant) {
+        let is_gap = self.starved_since.take_if(|since| now.since(*since) >= GAP_AFTER).is_some();
+        if let Some(source_end) = self.source_end.filter(|_| is_gap) {
+            self.position = Position::Following;
+            self.mirror.set_standing(if source_end > self.end {
+                Standing::EndsInGap(source_end.0)
+            } else {
+                Standing::Ok
+            });
+        }
+    }
+
+    /// Appends the batches of a response, and returns their size.
+    pub async fn receive(
+        &mut self,
+        context: &Context,
+        data: PartitionData,
+        responded_ms: i64,
+    ) -> Result<usize, Setback> {
+        if data.error_code != 0 {
+            return Err(Setback::of_code(data.error_code));
+        }
+        if data.preferred_read_replica >= 0 {
+            return Err(Setback::Wait(
+                "the source sends the link to a follower; exempt it from replica.selector.class".to_owned(),
+            ));
+        }
+        if Offset(data.high_watermark) < self.end {
+            return Err(Setback::InDoubt);
+        }
+
+        self.note_idle_until(responded_ms);
+        self.source_end = Some(Offset(data.high_watermark));
+        self.mirror.progress.lock().source_log_start = Offset(data.log_start_offset);
+
+        let mut records = match data.records {
+            Some(Records::InMemory(bytes)) => bytes,
+            _ => Bytes::new(),
+        };
+        let first = match BatchView::parse(&records) {
+            Ok(first) => mark_of(&first),
+            Err(BatchError::Truncated { .. }) => {
+                self.receive_nothing(context.now());
+                return Ok(0);
+            }
+            Err(error) => return Err(self.unreadable(&error)),
+        };
+
+        match self.position {
+            Position::Comparing(last) if first.base_offset < last.next_offset => {
+                if first.compare(&last) == Likeness::Different || first.next_offset > last.next_offset {
+                    return Err(self.diverged());
+                }
+                records = records.slice(BatchView::parse(&records).map_or(0, |batch| batch.size_bytes())..);
+            }
+            _ if Offset(first.base_offset) < self.end => return Err(self.diverged()),
+            Position::Skipping(_) if Offset(first.base_offset) > self.end => {
+                self.skip_to(context, Offset(first.base_offset))?
+            }
+            // Compaction has removed the batch that was to be compared.
+            _ => {}
+        }
+        self.position = Position::Following;
+        self.starved_since = None;
+
+        let size_bytes = self.append(context, records).await?;
+        self.mirror.set_standing(Standing::Ok);
+        Ok(size_bytes)
+    }
+
+    fn receive_nothing(&mut self, now: Instant) {
+        let has_more = self.source_end > Some(self.fetch_offset());
+        self.starved_since = (has_more && self.mirror.rules.is_compacted).then(|| self.starved_since.unwrap_or(now));
+        if matches!(self.position, Position::Following) {
+            self.mirror.set_standing(Standing::Ok);
+        }
+    }
+
+    /// Decides by the source's log start offset and its high watermark, which its leader tells only when it is current.
+    pub fn resolve(&mut self, context: &Context, source: Range<i64>) -> Result<(), Setback> {
+        let source = Offset(source.start)..Offset(source.end);
+        if source.end < self.end {
+            let text =
+                format!("ends at offset {}, and its source at {}: the source has lost records", self.end, source.end);
+            return Err(self.stop(&text, false));
+        }
+        if source.start <= self.fetch_offset() {
+            return Err(Setback::Retry);
+        }
+
+        if source.start >= source.end && source.end > self.end {
+            self.skip_to(context, source.end)?;
+        }
+        self.position = if source.start > self.end { Position::Skipping(source.start) } else { Position::Following };
+        Ok(())
+    }
+
+    /// Goes on beyond records that the source has deleted before they were mirrored, unless retention has overtaken a
+    /// mirror on which the operator relies.
+    fn skip_to(&mut self, context: &Context, start: Offset) -> Result<(), Setback> {
+        let (rules, replica) = (&self.mirror.rules, &self.mirror.replica);
+        let mut open = replica.log().active_producers();
+        open.retain(|(_, producer)| producer.txn_first_offset.is_some());
+
+        let is_expected =
+            self.end == Offset::ZERO || rules.linked.state == TopicState::Copying || rules.has_unlimited_retention;
+        if !is_expected || open.len() as i64 > start - self.end {
+            let text =
+                format!("ends at offset {}, and the source has deleted the records from there to {start}", self.end);
+            return Err(self.stop(&text, false));
+        }
+        if self.end > Offset::ZERO {
+            tracing::info!(partition = %replica.name(), from = self.end.0, to = start.0, "a mirror skips offsets that its source has deleted");
+        }
+
+        // The markers of the open transactions may be among the skipped offsets. Their records are deleted either way.
+        let now = Timestamp(context.wall_ms());
+        let mut markers = Vec::new();
+        for (at, (id, producer)) in open.iter().enumerate() {
+            let abort = EndTxnMarker { committed: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
+            let mut marker = end_txn_marker(now, *id, producer.epoch, abort);
+            BatchMut::parse(&mut marker).expect("a batch that was just built").set_base_offset(self.end + at as i64);
+            markers.extend(marker);
+        }
+        if !markers.is_empty() {
+            self.end = replica.append_mirrored(self.mirror.epoch, self.end, &markers.into(), now)?;
+        }
+        if self.end < start {
+            self.end = replica.skip_mirrored(self.mirror.epoch, self.end, start, now)?;
+        }
+        Ok(())
+    }
+
+    async fn append(&mut self, context: &Context, mut records: Bytes) -> Result<usize, Setback> {
+        let replica = self.mirror.replica.clone();
+        let mut appended_bytes = 0;
+        loop {
+            let size_bytes = self.appendable_bytes(&records, context.wall_ms())?;
+            if size_bytes == 0 {
+                return Ok(appended_bytes);
+            }
+
+            let batches = records.split_to(size_bytes);
+            if context.broker.replicas.is_too_full_to_mirror(&replica) {
+                return Err(Setback::Retry);
+            }
+            if !replica.log().has_memory_to_copy(&batches) {
+                return Err(Setback::Wait("its broker has no memory for more aborted transactions".to_owned()));
+            }
+            replica.wait_for_space(size_bytes).await?;
+            self.end = replica.append_mirrored(self.mirror.epoch, self.end, &batches, Timestamp(context.wall_ms()))?;
+            appended_bytes += size_bytes;
+        }
+    }
+
+    /// The size of the first batches that may be appended. A batch that may not is an error only if it is the first.
+    fn appendable_bytes(&self, records: &[u8], now_ms: i64) -> Result<usize, Setback> {
+        let rules = &self.mirror.rules;
+        let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
+        let may_miss_tombstones = rules.is_compacted && lag_ms > rules.delete_retention_ms.max(COMPACTED_LAG_MS_MIN);
+
+        let (mut size_bytes, mut expected) = (0, self.end);
+        for batch in Batches::new(records) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                Err(BatchError::Truncated { .. }) => break,
+                Err(_) if size_bytes > 0 => break,
+                Err(error) => return Err(self.unreadable(&error)),
+            };
+
+            let is_emptied_marker = batch.is_control() && batch.record_count() == 0;
+            if is_emptied_marker && size_bytes > 0 {
+                break;
+            }
+            if is_emptied_marker && self.mirror.replica.log().has_open_transaction(batch.producer_id()) {
+                return Err(self.stop("has an open transaction whose marker the source has compacted away", true));
+            }
+            if may_miss_tombstones
+                && self.end > Offset::ZERO
+                && (batch.base_offset() > expected || mark_of(&batch).is_compacted())
+            {
+                let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort markers";
+                return Err(self.stop(text, true));
+            }
+
+            size_bytes += batch.size_bytes();
+            expected = batch.next_offset();
+        }
+        Ok(size_bytes)
+    }
+
+    fn unreadable(&self, error: &BatchError) -> Setback {
+        match error {
+            BatchError::UnsupportedMagic { magic: 0 | 1 } => {
+                let text =
+                    format!("has messages of Kafka's format v0 or v1 at offset {} of its source", self.fetch_offset());
+                self.stop(&text, false)
+            }
+            _ => Setback::Wait(format!("the source sends a damaged batch at offset {}: {error}", self.fetch_offset())),
+        }
+    }
+
+    fn diverged(&self) -> Setback {
+        self.stop(
+            &format!("has another batch than its source at offset {}: the source has lost records", self.end - 1),
+            false,
+        )
+    }
+
+    /// `text` completes a sentence about the partition.
+    fn stop(&self, text: &str, needs_new_copy: bool) -> Setback {
+        Setback::Stop(StopReason { text: format!("Partition {} {text}.", self.mirror.index()), needs_new_copy })
+    }
+}
+
+impl Setback {
+    pub fn of_code(code: i16) -> Setback {
+        match ErrorCode::from_code(code) {
+            Some(ErrorCode::OffsetOutOfRange) => Setback::InDoubt,
+            Some(ErrorCode::TopicAuthorizationFailed) => {
+                Setback::Wait("the source does not let the link read the topic; give it Read there".to_owned())
+            }
+            _ => Setback::StaleMetadata(describe_error("its leader at the source", code, None)),
+        }
+    }
+}
+
+impl From<AppendError> for Setback {
+    fn from(error: AppendError) -> Setback {
+        match error {
+            AppendError::NotLeader | AppendError::Log(storage::AppendError::Paused) => Setback::Retry,
+            AppendError::NotEnoughReplicas { .. } => {
+                Setback::Wait("its ISR is smaller than min.insync.replicas".to_owned())
+            }
+            error => Setback::Wait(describe_error("its log", error_codes::of_append(&error).code(), None)),
+        }
+    }
+}
+
+pub(crate) fn mark_of(batch: &BatchView<'_>) -> BatchMark {
+    BatchMark {
+        base_offset: batch.base_offset().0,
+        next_offset: batch.next_offset().0,
+        crc: batch.crc(),
+        record_count: batch.record_count(),
+        producer: (batch.producer_id().0, batch.producer_epoch().0, batch.base_sequence().0),
+        has_delete_horizon: batch.delete_horizon().is_some(),
+    }
+}

@@ -1,0 +1,130 @@
+//! One partition of a link, for as long as this broker leads it in one epoch and its topic keeps its state.
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use env::sync::Mutex;
+use metadata::Topic;
+use private_api::links::{LinkedTopic, MirrorEnds, Standing, TopicState};
+use record::{LeaderEpoch, Offset, Timestamp, TopicId};
+use replication::Partition;
+
+use crate::context::Context;
+
+/// A producer that is refused retries within this time.
+const PRODUCER_WAITS_FOR: Duration = Duration::from_secs(60);
+
+pub(super) struct Mirror {
+    pub replica: Arc<Partition>,
+    pub epoch: LeaderEpoch,
+    pub rules: Arc<TopicRules>,
+    pub progress: Mutex<Progress>,
+}
+
+pub(super) struct Progress {
+    standing: Standing,
+    /// The mirror had all that its source had at this time.
+    pub caught_up_ms: i64,
+    pub source_log_start: Offset,
+    refused_producer_at: Option<Instant>,
+}
+
+#[derive(PartialEq)]
+pub(super) struct TopicRules {
+    pub id: TopicId,
+    pub name: Arc<str>,
+    pub linked: LinkedTopic,
+    pub is_compacted: bool,
+    pub delete_retention_ms: i64,
+    /// Whether retention deletes nothing, so that the log start offset moves only on purpose.
+    pub has_unlimited_retention: bool,
+}
+
+impl TopicRules {
+    pub fn of_link(context: &Context, link: &str) -> Vec<Arc<TopicRules>> {
+        let (image, broker) = (context.image(), &context.broker);
+        let rules_of = |(topic, linked): (&Arc<Topic>, LinkedTopic)| {
+            let config = image.topic_config(&topic.name, broker.node_id, broker.replicas.broker_configs());
+            Arc::new(TopicRules {
+                id: topic.id,
+                name: topic.name.clone(),
+                linked,
+                is_compacted: config.cleanup.compact,
+                delete_retention_ms: config.delete_retention_ms,
+                has_unlimited_retention: config.retention_ms.is_none() && config.retention_bytes.is_none(),
+            })
+        };
+        image.topics_of_link(link).map(rules_of).collect()
+    }
+}
+
+impl Mirror {
+    pub fn new(replica: Arc<Partition>, epoch: LeaderEpoch, rules: Arc<TopicRules>) -> Self {
+        let progress = Progress {
+            standing: Standing::Unchecked,
+            caught_up_ms: rules.linked.since_ms,
+            source_log_start: Offset::ZERO,
+            refused_producer_at: None,
+        };
+        Self { replica, epoch, rules, progress: Mutex::new(progress) }
+    }
+
+    pub fn index(&self) -> i32 {
+        self.replica.name().partition
+    }
+
+    /// A mirror that has stopped stays so until the controller changes its topic.
+    pub fn set_standing(&self, standing: Standing) {
+        let mut progress = self.progress.lock();
+        if !matches!(progress.standing, Standing::Stopped(_)) {
+            progress.standing = standing;
+        }
+    }
+
+    pub fn standing(&self) -> Standing {
+        self.progress.lock().standing.clone()
+    }
+
+    pub fn note_caught_up(&self, at_ms: i64) {
+        let mut progress = self.progress.lock();
+        progress.caught_up_ms = progress.caught_up_ms.max(at_ms);
+    }
+
+    pub fn report(&self, now: Instant) -> Option<MirrorEnds> {
+        // The ends are read before the transactions, so every marker below them has been applied to those.
+        let ends = self.replica.ends(Some(self.epoch)).ok()?;
+        let log = self.replica.log();
+        let standing = match self.rules.linked.state {
+            TopicState::Truncating(_) if self.replica.is_replicated_whole() => Standing::Ok,
+            _ => self.standing(),
+        };
+
+        let mut progress = self.progress.lock();
+        if self.replica.take_refused_producer() {
+            progress.refused_producer_at = Some(now);
+        }
+        Some(MirrorEnds {
+            leader_epoch: self.epoch.0,
+            high_watermark: ends.high_watermark.0,
+            log_end: ends.log_end.0,
+            first_unstable_offset: log.first_unstable_offset().map(|offset| offset.0),
+            first_undecided_offset: log.first_undecided_offset().map(|offset| offset.0),
+            promotion_offset: log.promotion_offset().map(|offset| offset.0),
+            standing,
+            has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
+        })
+    }
+
+    pub fn skip_gap(&self, end: i64, now_ms: i64) -> Result<(), String> {
+        if self.standing() != Standing::EndsInGap(end) {
+            return Err("the source has batches for these offsets".to_owned());
+        }
+
+        let from = self.replica.log().ends().log_end;
+        if from < Offset(end) {
+            let skipped = self.replica.skip_mirrored(self.epoch, from, Offset(end), Timestamp(now_ms));
+            skipped.map_err(|error| broker_services::error_codes::of_append(&error).name())?;
+        }
+        Ok(())
+    }
+}
