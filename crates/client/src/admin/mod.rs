@@ -27,6 +27,7 @@ pub mod health_problems;
 pub mod health_summary;
 pub mod history;
 mod latest_rows_query;
+pub mod links;
 mod log_dir_usage;
 pub mod log_dirs;
 mod log_end_offsets;
