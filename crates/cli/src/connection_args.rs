@@ -1,7 +1,7 @@
 //! The options with which a command connects to its cluster, and parsers of argument values that several commands
 //! share.
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -49,6 +49,19 @@ impl ConnectionArgs {
         Ok(Session::new(security.secure(env), bootstrap, options))
     }
 
+    /// Returns a session with a second cluster. It takes only the timeout from these options, so that the credentials of
+    /// one cluster are never sent to the other.
+    pub fn other_session(
+        &self,
+        bootstrap: Vec<Address>,
+        command_config: Option<&Path>,
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<Session, Failure> {
+        let security = read_command_config(command_config, env, console)?.security;
+        Ok(Session::new(security.secure(env), bootstrap, self.options()))
+    }
+
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
@@ -60,18 +73,10 @@ impl ConnectionArgs {
     }
 
     pub fn settings(&self, env: &Env, console: &mut Console) -> Result<ConnectionSettings, Failure> {
-        let options = ConnectionOptions {
-            client_id: concat!("ottla-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
-            connect_timeout: self.timeout.min(Duration::from_secs(10)),
-            request_timeout: self.timeout,
-            ..ConnectionOptions::default()
-        };
         let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
         let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
-        let mut warnings = Vec::new();
-        let read = read_file(env, file.as_deref(), &console.variables, &mut warnings);
-        warnings.into_iter().for_each(|warning| console.warn_once(warning));
-        let CommandConfig { bootstrap: of_file, ca_file, security, rack, registry } = read?;
+        let CommandConfig { bootstrap: of_file, ca_file, security, rack, registry } =
+            read_command_config(file.as_deref(), env, console)?;
 
         let variable = console.variables.iter().find(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         let (text, whence) = match (&self.bootstrap_server, variable) {
@@ -80,8 +85,24 @@ impl ConnectionArgs {
             (None, None) => (of_file?.unwrap_or_else(|| DEFAULT_BOOTSTRAP.to_owned()), "bootstrap.servers"),
         };
         let bootstrap = Address::parse_list(&text).map_err(|bad| Failure::usage(format!("{whence}: {bad}")))?;
-        Ok(ConnectionSettings { bootstrap, ca_file, options, security, rack, registry })
+        Ok(ConnectionSettings { bootstrap, ca_file, options: self.options(), security, rack, registry })
     }
+
+    fn options(&self) -> ConnectionOptions {
+        ConnectionOptions {
+            client_id: concat!("ottla-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
+            connect_timeout: self.timeout.min(Duration::from_secs(10)),
+            request_timeout: self.timeout,
+            ..ConnectionOptions::default()
+        }
+    }
+}
+
+fn read_command_config(file: Option<&Path>, env: &Env, console: &mut Console) -> Result<CommandConfig, Failure> {
+    let mut warnings = Vec::new();
+    let read = read_file(env, file, &console.variables, &mut warnings);
+    warnings.into_iter().for_each(|warning| console.warn_once(warning));
+    read
 }
 
 /// Returns a clap parser for an enum of another crate, which cannot derive `ValueEnum`.

@@ -15,6 +15,7 @@ mod consume;
 mod csv_input;
 mod doctor;
 mod group;
+mod link;
 mod log;
 mod offset_syntax;
 mod operation;
@@ -54,6 +55,7 @@ pub use connection_args::{ConnectionArgs, size_in};
 pub use consume::Consume;
 pub use doctor::Doctor;
 pub use group::GroupCommand;
+pub use link::LinkCommand;
 pub use log::LogCommand;
 pub use partition::PartitionCommand;
 pub use plan::{ApplyCommand, ExportCommand, PlanCommand};
@@ -101,6 +103,9 @@ pub enum Command {
     /// Show groups, reset their offsets and delete them
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Mirror another cluster with equal offsets, migrate from it, and fail over
+    #[command(subcommand)]
+    Link(Box<LinkCommand>),
     /// Inspect the data directory of a stopped broker
     #[command(subcommand)]
     Log(LogCommand),
@@ -158,6 +163,7 @@ async fn dispatch(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Doctor(doctor) => Box::pin(doctor.run(env, &mut console)).await,
         Command::Export(export) => Box::pin(export.run(env, &mut console)).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
+        Command::Link(command) => Box::pin(link::run(*command, env, &mut console)).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
         Command::Partition(command) => Box::pin(partition::run(command, env, &mut console)).await,
         Command::Plan(plan) => Box::pin(plan.run(env, &mut console)).await,

@@ -1,5 +1,16 @@
 //! The operator's side of cluster links: their status, and the plans of changes. The brokers read the other cluster, and
 //! the controller decides each change.
+mod batch_comparison;
+pub mod changes;
+pub mod check;
+mod key_comparison;
+mod mirror_reader;
+pub mod promotion;
+pub mod registry_claim;
+pub mod repair;
+pub mod reversal;
 mod status;
+pub mod truncation_plan;
+pub mod verification;
 
-pub use status::describe;
+pub use status::{describe, find, no_such_link, stored};

@@ -1,0 +1,66 @@
+//! `ottla link reverse` demotes the former source, shows what it must set aside, asks, and makes it a mirror.
+use client::Session;
+use client::admin::links::reversal::{self, Demotion};
+use client::admin::links::{self, changes};
+use private_api::links::{LinkChange, LinkStatus, Phase};
+
+use super::ChangeDialog;
+use super::repair::{is_truncating, show_plan};
+use crate::command_error::Failure;
+
+pub(super) async fn run(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
+    if reverse(session, true, dialog).await? {
+        let name = dialog.name;
+        dialog.console.say(&format!("this cluster mirrors the promoted one; `ottla link status {name}` shows its lag"));
+    }
+    Ok(())
+}
+
+/// Reverses the link of the session's cluster. Returns whether that is done, which it is not in a dry run.
+pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDialog<'_>) -> Result<bool, Failure> {
+    let name = dialog.name;
+    let side = reversal::describe_promoted_side(session, name).await?;
+    let local = links::stored(session, name).await?;
+    let phase = local.as_ref().map(|status| status.link.phase);
+    let source_id = local.as_ref().and_then(|status| status.link.source.as_ref()).map(|source| &source.id);
+
+    if phase == Some(Phase::Mirroring) && source_id == Some(&side.source.id) {
+        dialog.note(format!("The link {name} is reversed already."))?;
+        return await_truncations(session, dialog).await.map(|()| !dialog.args.dry_run);
+    }
+
+    // An earlier demotion keeps its own patterns.
+    let is_demoted = phase == Some(Phase::Demoted);
+    let demote = LinkChange::Demote { settings: (!is_demoted).then(|| side.settings.clone()), rebootstraps: false };
+    let demotion = if is_demoted {
+        if changes::await_propagation(session, name, &demote).await {
+            Demotion::Confirmed
+        } else {
+            Demotion::Unconfirmed
+        }
+    } else if dialog.args.dry_run {
+        dialog.preview(session, &demote).await?;
+        Demotion::NotMade
+    } else {
+        let is_confirmed = dialog.make(session, &demote).await?;
+        dialog.note("The former source is demoted, so its topics refuse records.")?;
+        if is_confirmed { Demotion::Confirmed } else { Demotion::Unconfirmed }
+    };
+
+    let local = links::stored(session, name).await?;
+    let plan = reversal::plan(session, local.as_ref(), &side, demotion).await?;
+    show_plan(&plan, dialog)?;
+
+    let undo = format!("the former source stays demoted; `ottla link demote {name} --undo` opens it again");
+    let approval = dialog.approve(&format!("reverse the link {name}"), asks).await;
+    if !approval.map_err(|failure| Failure { what: "the link was not reversed".to_owned(), ..failure }.remedy(undo))? {
+        return Ok(false);
+    }
+    dialog.make(session, &plan.change).await?;
+    await_truncations(session, dialog).await.map(|()| true)
+}
+
+async fn await_truncations(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
+    let is_done = |status: &LinkStatus| status.link.phase != Phase::Demoted && !status.topics.iter().any(is_truncating);
+    dialog.wait(session, "the reversal", session.timeout(), is_done).await
+}

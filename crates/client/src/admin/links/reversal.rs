@@ -1,0 +1,150 @@
+//! Plans how the former source of a link becomes a mirror of the promoted cluster: each partition is truncated to the
+//! offset at which the other side's own records begin.
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use env::collections::Collect;
+use private_api::links::{
+    DescribePromotedSide, LinkChange, LinkStatus, PromotedSide, TopicRepair, TopicState, TopicVersion, Truncation,
+};
+use record::TopicPartition;
+
+use super::status::ask_any;
+use super::truncation_plan::{SetAside, TruncationPlan};
+use crate::admin::log_end_offsets;
+use crate::offset_lookup::{self, LATEST};
+use crate::{Error, ErrorKind, Session, Topic, Topics, partition_name};
+
+/// How far the demotion has come, which decides whether the local logs can still grow.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub enum Demotion {
+    /// The plan is for a dry run, and treats the topics as if they were demoted.
+    NotMade,
+    /// A broker has not confirmed it.
+    Unconfirmed,
+    Confirmed,
+}
+
+/// Has a broker read the other cluster, and fails unless that is promoted.
+pub async fn describe_promoted_side(session: &Session, name: &str) -> Result<PromotedSide, Error> {
+    ask_any(session, &DescribePromotedSide { name: name.to_owned() }).await
+}
+
+/// `local` is this cluster's link. The transactions that a demotion aborts are awaited, since their markers take offsets.
+pub async fn plan(
+    session: &Session,
+    local: Option<&LinkStatus>,
+    side: &PromotedSide,
+    demotion: Demotion,
+) -> Result<TruncationPlan, Error> {
+    let demoted = local.iter().flat_map(|status| &status.topics).filter(|it| it.linked.state == TopicState::Demoted);
+    let mut versions: BTreeMap<&str, i64> = demoted.map(|it| (it.name.as_str(), it.linked.version)).collect_map();
+    let promoted: BTreeMap<&str, _> = side.topics.iter().map(|topic| (topic.name.as_str(), topic)).collect_map();
+
+    let cluster = session.metadata(Topics::All).await?;
+    let shared = cluster.topics.iter().filter(|topic| promoted.contains_key(topic.name.as_str())).cloned();
+    let (topics, left_out): (Vec<Topic>, Vec<Topic>) =
+        shared.partition(|topic| demotion == Demotion::NotMade || versions.contains_key(topic.name.as_str()));
+
+    let partitions: Vec<TopicPartition> = topics.iter().flat_map(partitions_of).collect();
+    if demotion != Demotion::NotMade {
+        await_transactions(session, &partitions).await?;
+    }
+    let bounds = offset_lookup::bounds(session, &partitions).await?;
+    let log_ends = log_end_offsets::fetch(session, &topics).await;
+
+    let (mut repairs, mut set_aside) = (Vec::new(), Vec::new());
+    for topic in &topics {
+        let other = promoted[topic.name.as_str()];
+        let mut truncations = BTreeMap::new();
+        for (partition, id) in topic.partitions.iter().zip(partitions_of(topic)) {
+            let log = bounds[&id].start..bounds[&id].end;
+            let has_same_end = |replica: &i32| log_ends.get(&(id.clone(), *replica)) == Some(&log.end);
+            let can_grow = demotion != Demotion::Confirmed || !partition.replicas.iter().all(has_same_end);
+
+            // The other side has no record of a partition that it lacks.
+            let offsets = usize::try_from(partition.index).ok().and_then(|index| other.partitions.get(index));
+            let (other_log_start, promotion_offset) = offsets.copied().unwrap_or((0, 0));
+            if let Some(truncation) = choose_truncation(&log, can_grow, other_log_start, promotion_offset) {
+                truncations.insert(partition.index, truncation);
+                set_aside.extend(SetAside::of(&topic.name, partition.index, &log, truncation));
+            }
+        }
+
+        let version = versions.remove(topic.name.as_str()).unwrap_or(0);
+        repairs.push(TopicRepair {
+            topic: TopicVersion { name: topic.name.clone(), version },
+            truncations,
+            source_id: other.id.clone(),
+            since_ms: other.promoted_ms,
+            is_limited: other.is_limited,
+        });
+    }
+
+    let not_demoted = left_out.iter().map(|Topic { name, .. }| {
+        format!("The topic {name} is not demoted here, so it stays writable in both clusters and is not mirrored.")
+    });
+    let not_promoted = versions.keys().map(|name| {
+        format!("The other cluster has not promoted the topic {name}. It keeps its records here, as a stopped mirror.")
+    });
+    let warnings = not_demoted.chain(not_promoted).collect();
+    let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
+    Ok(TruncationPlan { change, set_aside, warnings })
+}
+
+fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
+    topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.index))
+}
+
+async fn await_transactions(session: &Session, partitions: &[TopicPartition]) -> Result<(), Error> {
+    let deadline = session.deadline();
+    loop {
+        let ends = offset_lookup::at(session, partitions, LATEST).await?;
+        let stable = offset_lookup::last_stable(session, partitions).await?;
+        let open: BTreeSet<_> = partitions.iter().filter(|it| stable[*it] < ends[*it]).collect_set();
+        let Some(first) = open.first() else { return Ok(()) };
+
+        if !session.backoff(deadline).await {
+            let error = Error::new(format!("{} still has an open transaction", partition_name(first)));
+            return Err(Error { kind: ErrorKind::Unreachable, ..error }.hint("`ottla transaction list` shows it"));
+        }
+    }
+}
+
+fn choose_truncation(
+    log: &Range<i64>,
+    can_grow: bool,
+    other_log_start: i64,
+    promotion_offset: i64,
+) -> Option<Truncation> {
+    let has_excess = can_grow || log.end > promotion_offset;
+    if promotion_offset > other_log_start {
+        return has_excess.then_some(Truncation::To(promotion_offset));
+    }
+
+    // The other side has deleted all that it had mirrored, so the logs may have diverged at any lower offset.
+    (has_excess || !log.is_empty()).then_some(Truncation::To(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_is_kept_only_as_far_as_the_other_side_is_known_to_have_mirrored_it() {
+        let cases = [
+            (0..100, false, (0, 100), None),
+            (0..100, true, (0, 100), Some(100)),
+            (0..120, false, (50, 100), Some(100)),
+            (0..100, false, (100, 100), Some(0)),
+            (100..100, false, (100, 100), None),
+            (100..100, true, (100, 100), Some(0)),
+            (120..120, false, (100, 100), Some(0)),
+            (0..0, false, (0, 0), None),
+        ];
+        for (log, can_grow, (other_log_start, promotion_offset), end) in cases {
+            let truncation = choose_truncation(&log, can_grow, other_log_start, promotion_offset);
+            assert_eq!(truncation, end.map(Truncation::To), "{log:?} {can_grow} {other_log_start}");
+        }
+    }
+}

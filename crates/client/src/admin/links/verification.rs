@@ -1,0 +1,243 @@
+//! Compares mirrors with their sources: the ends and batches of each partition, and what the link's coordinator compares.
+//! Lag is no difference, so only the offsets that both sides have are read.
+use std::ops::Range;
+
+use env::collections::ColdSort;
+use env::join::{BoxedFuture, join_all};
+use private_api::links::{CompareLink, Extent, LinkStatus, MirrorBatches, Phase, Side, TopicState, TopicStatus};
+use serde::Serialize;
+
+use super::batch_comparison::{BatchComparison, compare_from};
+use super::key_comparison;
+use super::mirror_reader::MirrorReader;
+use super::status::ask_coordinator;
+use crate::{Error, Session, Topics};
+
+/// How many partitions are read at once.
+const READERS: usize = 8;
+/// How many batches of a partition are compared, unless all are. The first and the last are among them.
+const SAMPLES: i64 = 8;
+/// A reader gives up after this many errors, since each may have taken the whole timeout.
+const READER_ERRORS_MAX: usize = 3;
+
+#[derive(Default, Serialize)]
+pub struct Verification {
+    pub partitions: u64,
+    pub equal_batches: u64,
+    pub keys: u64,
+    pub groups: u64,
+    pub differences: Vec<String>,
+    /// What no comparison can tell, such as records that one side has deleted.
+    pub not_compared: Vec<String>,
+    /// What was not compared because a request has failed.
+    pub errors: Vec<String>,
+}
+
+/// A partition to compare. `promotion_offset` is where its own records begin, if it is open to producers.
+struct Target<'a> {
+    topic: &'a TopicStatus,
+    index: i32,
+    promotion_offset: Option<i64>,
+}
+
+/// Verifies the named topics, or else the whole link. `is_deep` compares all batches, and the keys of compacted topics.
+pub async fn verify(
+    session: &Session,
+    status: &LinkStatus,
+    names: &[String],
+    is_deep: bool,
+) -> Result<Verification, Error> {
+    let link = &status.name;
+    if let Some(name) = names.iter().find(|name| status.topics.iter().all(|topic| topic.name != **name)) {
+        return Err(Error::not_found(format!("the link {link} has no topic {name}")));
+    }
+
+    let mut found = Verification::default();
+    if names.is_empty() && status.link.phase == Phase::Mirroring {
+        let compared = ask_coordinator(session, link, &CompareLink { name: link.clone() }).await?;
+        (found.differences, found.not_compared) = (compared.differences, compared.not_compared);
+        found.groups = compared.groups as u64;
+    } else {
+        let scope =
+            "Partition counts, configs, group offsets and ACLs are compared only for a whole link that mirrors.";
+        found.not_compared.push(scope.to_owned());
+    }
+
+    let topics = status.topics.iter().filter(|topic| names.is_empty() || names.contains(&topic.name));
+    let targets: Vec<Target<'_>> = topics.flat_map(|topic| found.select_partitions(link, topic)).collect();
+    session.metadata(Topics::All).await?;
+    let read = |first: usize| -> BoxedFuture<'_, _> {
+        Box::pin(compare_all(session, targets.iter().skip(first).step_by(READERS).collect(), is_deep))
+    };
+
+    // The keys of only one partition are in memory at a time.
+    for (of_reader, compacted) in join_all((0..READERS).map(read).collect()).await {
+        found.add(of_reader);
+        for (target, offsets) in compacted {
+            found.compare_keys(session, target, offsets).await;
+        }
+    }
+    [&mut found.differences, &mut found.not_compared, &mut found.errors].into_iter().for_each(|it| it.cold_sort());
+    Ok(found)
+}
+
+/// Also returns the partitions whose keys are still to be compared, with the stable offsets that both sides have.
+async fn compare_all<'a>(
+    session: &Session,
+    targets: Vec<&'a Target<'a>>,
+    is_deep: bool,
+) -> (Verification, Vec<(&'a Target<'a>, Range<i64>)>) {
+    let (mut found, mut compacted) = (Verification::default(), Vec::new());
+    for (position, target) in targets.iter().enumerate() {
+        if found.errors.len() >= READER_ERRORS_MAX {
+            let (first, count) = (target.name(), targets.len() - position);
+            found.errors.push(format!("After these errors, {count} partitions from {first} on were not read."));
+            break;
+        }
+        match found.compare_partition(session, target, is_deep).await {
+            Ok(offsets) => compacted.extend(offsets.map(|offsets| (*target, offsets))),
+            Err(error) => found.errors.push(format!("{} cannot be read: {error}.", target.name())),
+        }
+    }
+    (found, compacted)
+}
+
+impl Verification {
+    fn select_partitions<'a>(&mut self, link: &str, topic: &'a TopicStatus) -> Vec<Target<'a>> {
+        let (name, state) = (&topic.name, &topic.linked.state);
+        match state {
+            TopicState::Truncating(_) | TopicState::Demoted => {
+                self.not_compared.push(format!("The topic {name} is {}.", state.name()));
+                return Vec::new();
+            }
+            TopicState::Stopped(reason) => self.differences.push(format!(
+                "The mirror {name} has stopped. {} `ottla link repair {link} {name}` mirrors it again.",
+                reason.text
+            )),
+            TopicState::Copying | TopicState::Mirror | TopicState::Drill | TopicState::Promoted => {}
+        }
+
+        let is_open = matches!(state, TopicState::Drill | TopicState::Promoted);
+        let mut targets = Vec::new();
+        for index in 0..topic.partitions as i32 {
+            let promotion_offset = topic.promotion_offsets.get(&index).copied().filter(|_| is_open);
+            match is_open && promotion_offset.is_none() {
+                true => self.errors.push(format!("The leader of {name}/{index} has not told its promotion offset.")),
+                false => targets.push(Target { topic, index, promotion_offset }),
+            }
+        }
+        targets
+    }
+
+    /// Returns the offsets in which the keys are to be compared, if they are.
+    async fn compare_partition(
+        &mut self,
+        session: &Session,
+        target: &Target<'_>,
+        is_deep: bool,
+    ) -> Result<Option<Range<i64>>, Error> {
+        // The mirror is read first, so that it cannot be ahead of what is read from the source.
+        let mut reader = MirrorReader::new(session, &target.topic.name, target.index);
+        let mirror = reader.read_offsets(Side::Mirror).await?;
+        let source = reader.read_offsets(Side::Source).await?;
+        self.partitions += 1;
+
+        let name = target.name();
+        if let Some((known, id)) = target.topic.linked.source_id.as_ref().zip(source.topic_id.as_ref())
+            && known != id
+        {
+            self.differences.push(format!("{name} mirrors the topic id {known}, but the source now has {id}."));
+            return Ok(None);
+        }
+        let offsets = self.compare_ends(target, &mirror, &source);
+
+        let (extent, mut from, mut compacted_count) =
+            (if is_deep { Extent::Batches } else { Extent::OneBatch }, offsets.start, 0);
+        while from < offsets.end {
+            let BatchComparison { equal_count, different_at, unread, next_offset, compacted_count: compacted, .. } =
+                compare_from(&mut reader, from..offsets.end, extent).await?;
+            self.equal_batches += equal_count;
+            compacted_count += compacted;
+
+            if let Some(offset) = different_at {
+                self.differences.push(format!("{name} has another batch than its source at offset {offset}."));
+                return Ok(None);
+            }
+            if let Some(Range { start, end }) = unread {
+                self.not_compared.push(format!("One side has returned no batch of {name} from {start} to {end}."));
+            }
+            from = if is_deep { next_offset } else { next_sample(&offsets, next_offset) };
+        }
+
+        let compares_keys = is_deep && mirror.is_compacted;
+        if compacted_count > 0 && !compares_keys {
+            self.not_compared
+                .push(format!("Compaction has changed {compacted_count} of the batches read from {name}."));
+        }
+        let stable_end = offsets.end.min(mirror.last_stable_offset).min(source.last_stable_offset);
+        Ok(compares_keys.then_some(offsets.start..stable_end))
+    }
+
+    /// Returns the offsets that both sides have.
+    fn compare_ends(&mut self, target: &Target<'_>, mirror: &MirrorBatches, source: &MirrorBatches) -> Range<i64> {
+        let name = target.name();
+        let (end, source_end) = (target.promotion_offset.unwrap_or(mirror.high_watermark), source.high_watermark);
+
+        // The promotion offset is a guess once the records below it are deleted.
+        let is_end_known = target.promotion_offset.is_none_or(|offset| offset > mirror.log_start);
+        if end > source_end && is_end_known {
+            self.differences
+                .push(format!("{name} is mirrored up to offset {end}, but its source ends at {source_end}."));
+        }
+        if end < source_end && target.promotion_offset.is_some() {
+            let text = format!("The source has the offsets {end} to {source_end} of {name}, which were not mirrored.");
+            self.not_compared.push(text);
+        }
+        if source.log_start < mirror.log_start {
+            self.not_compared.push(format!("Only the source has {name} below offset {}.", mirror.log_start));
+        }
+        if mirror.log_start < source.log_start.min(end) {
+            self.not_compared.push(format!("Only this cluster has {name} below offset {}.", source.log_start.min(end)));
+        }
+        mirror.log_start.max(source.log_start)..end.min(source_end)
+    }
+
+    async fn compare_keys(&mut self, session: &Session, target: &Target<'_>, offsets: Range<i64>) {
+        let name = target.name();
+        let mut reader = MirrorReader::new(session, &target.topic.name, target.index);
+        match key_comparison::compare(&mut reader, offsets).await {
+            Ok(compared) => {
+                self.keys += compared.key_count;
+                let count = compared.different_count;
+                self.differences.extend(compared.example_offset.map(|offset| {
+                    format!(
+                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}."
+                    )
+                }));
+            }
+            Err(error) => self.errors.push(format!("The keys of {name} cannot be read: {error}.")),
+        }
+    }
+
+    fn add(&mut self, other: Verification) {
+        self.partitions += other.partitions;
+        self.equal_batches += other.equal_batches;
+        self.differences.extend(other.differences);
+        self.not_compared.extend(other.not_compared);
+        self.errors.extend(other.errors);
+    }
+}
+
+impl Target<'_> {
+    fn name(&self) -> String {
+        format!("{}/{}", self.topic.name, self.index)
+    }
+}
+
+/// Returns the first sampled offset from `from` on, or the end of the offsets.
+fn next_sample(offsets: &Range<i64>, from: i64) -> i64 {
+    let last = offsets.end - 1;
+    let step = (last - offsets.start) / (SAMPLES - 1);
+    let samples = (1..SAMPLES - 1).map(|index| offsets.start + index * step).chain([last]);
+    samples.into_iter().find(|offset| *offset >= from).unwrap_or(offsets.end)
+}
