@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use env::Env;
@@ -17,9 +18,13 @@ pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// The first log directory, which also has the metadata log.
 pub const DATA: &str = "/data";
+/// The value of `ottla.link.config.dir` with which a broker finds what [`Cluster::write_link_file`] has written.
+pub const LINK_CONFIG_DIR: &str = "/links";
 
 pub struct Cluster {
     pub world: World,
+    /// The host name of a machine is this prefix, a hyphen and the id of its node.
+    host_prefix: &'static str,
     pub machines: BTreeMap<i32, Host>,
     /// The nodes that [`Cluster::start`] has started.
     pub running: BTreeMap<i32, RunningNode>,
@@ -53,8 +58,15 @@ pub struct Cluster {
 impl Cluster {
     /// Makes a machine for each node from 1 to `nodes`, and starts none. Timers and limits have their defaults.
     pub fn new(world: &World, nodes: i32, voters: i32) -> Self {
+        Self::named(world, "node", nodes, voters)
+    }
+
+    /// Like [`Cluster::new`], but the machines are named `{host_prefix}-{id}`, so that two clusters can use the same node
+    /// ids in one simulation.
+    pub fn named(world: &World, host_prefix: &'static str, nodes: i32, voters: i32) -> Self {
         let mut cluster = Self {
             world: world.clone(),
+            host_prefix,
             machines: BTreeMap::new(),
             running: BTreeMap::new(),
             voters,
@@ -77,12 +89,12 @@ impl Cluster {
 
     /// Gives a node a machine of its own, unless it has one.
     pub fn add_machine(&mut self, id: i32) {
-        self.machines.entry(id).or_insert_with(|| self.world.host(&format!("node-{id}")));
+        self.machines.entry(id).or_insert_with(|| self.world.host(&format!("{}-{id}", self.host_prefix)));
     }
 
     /// Puts a node on the machine of another, whose address and clock it shares.
     pub fn add_beside(&mut self, id: i32, other: i32) {
-        let host = self.world.host_beside(&format!("node-{id}"), &self.machines[&other]);
+        let host = self.world.host_beside(&format!("{}-{id}", self.host_prefix), &self.machines[&other]);
         assert!(self.machines.insert(id, host).is_none(), "node {id} has a machine already");
     }
 
@@ -110,6 +122,23 @@ impl Cluster {
     pub fn address(&self, id: i32, usual_port: u16) -> SocketAddr {
         let shift = if self.has_distinct_ports { 10 * id as u16 } else { 0 };
         SocketAddr::new(self.machines[&id].ip(), usual_port + shift)
+    }
+
+    /// The addresses of all brokers, as the value of `bootstrap.servers`.
+    pub fn bootstrap_servers(&self) -> String {
+        let address = |id| self.address(id, BROKER_PORT).to_string();
+        self.broker_ids().into_iter().map(address).collect::<Vec<_>>().join(",")
+    }
+
+    /// Writes the client properties of a cluster link into [`LINK_CONFIG_DIR`] of each broker, and syncs them.
+    pub fn write_link_file(&self, link: &str, properties: &str) {
+        let directory = Path::new(LINK_CONFIG_DIR);
+        let path = directory.join(format!("{link}.properties"));
+        for id in self.broker_ids() {
+            let disk = self.machines[&id].disk();
+            env::disk::create_dir_all(&disk, directory).expect("the disk works");
+            env::disk::replace_file(&disk, &path, properties.as_bytes()).expect("the disk works");
+        }
     }
 
     pub fn add_keys(&mut self, keys: &[&str]) {

@@ -8,7 +8,7 @@ mod secrets;
 mod teardown;
 mod wait;
 
-pub use cluster::{BROKER_PORT, CONTROLLER_PORT, Cluster, DATA, load_config};
+pub use cluster::{BROKER_PORT, CONTROLLER_PORT, Cluster, DATA, LINK_CONFIG_DIR, load_config};
 pub use launch::{Launch, RESOURCES};
 pub use running_node::RunningNode;
 pub use teardown::{
