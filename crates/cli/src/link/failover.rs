@@ -87,15 +87,8 @@ pub(super) fn show_cost(status: &LinkStatus, keeps_latest: bool, dialog: &mut Ch
     Ok(())
 }
 
-/// The coordinator learns the offsets from the new leaders, which takes a moment.
 async fn show_promotion_offsets(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
-    let is_complete = |status: &LinkStatus| status.topics.iter().all(|it| it.promotion_offsets.len() >= it.partitions);
-    let deadline = session.propagation_deadline();
-    let mut status = links::find(session, dialog.name).await?;
-    while !is_complete(&status) && session.backoff(deadline).await {
-        status = links::find(session, dialog.name).await?;
-    }
-
+    let status = links::find_with_promotion_offsets(session, dialog.name).await?;
     let mut rows: Vec<Value> = Vec::new();
     for topic in &status.topics {
         let row =

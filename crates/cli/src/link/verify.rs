@@ -37,7 +37,7 @@ pub struct Verify {
 impl Verify {
     pub(super) async fn run(&self, env: &Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(env, console)?;
-        let status = links::find(&session, &self.name).await?;
+        let status = links::find_with_promotion_offsets(&session, &self.name).await?;
         let found = Box::pin(verification::verify(&session, &status, &self.topic, self.deep)).await?;
 
         match self.output {

@@ -62,7 +62,7 @@ fn add_response(check: &mut LinkCheck, first_broker: i32, broker: i32, response:
     }
     for finding in other.findings {
         if !check.findings.contains(&finding) {
-            check.findings.push((finding.0, format!("On broker {broker}: {}", finding.1)));
+            check.findings.push(finding);
         }
     }
 }

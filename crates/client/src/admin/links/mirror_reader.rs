@@ -1,9 +1,9 @@
 //! Reads the batches of one mirrored partition on both sides of its link, through the leader of the mirror.
 use private_api::links::{Extent, MirrorBatches, ReadMirrorBatches, Side};
-use protocol::ErrorCode;
 use record::TopicPartition;
 
-use crate::{Error, ErrorKind, Session, inspect, partition_name};
+use super::query_routing::{Retries, unreachable};
+use crate::{Error, Session, inspect, partition_name};
 
 /// An offset that is outside of every log, so that a read returns only the log's offsets.
 const NO_OFFSET: i64 = -1;
@@ -28,28 +28,20 @@ impl<'a> MirrorReader<'a> {
     pub async fn read(&mut self, side: Side, from: i64, extent: Extent) -> Result<MirrorBatches, Error> {
         let (topic, partition) = (self.partition.topic.to_string(), self.partition.partition);
         let query = ReadMirrorBatches { topic, partition, side, from, extent };
-        let deadline = self.session.deadline();
+        let retries = Retries::begin(self.session);
         loop {
             if self.leader < 0 {
                 self.leader = self.session.topics_of([&self.partition]).await?.leader(&self.partition);
             }
-            let error = match self.leader {
-                ..0 => Error::new(format!("{} has no leader", partition_name(&self.partition))),
-                leader => match inspect::ask(self.session, leader, &query).await {
-                    Err(error) if is_leader_change(&error) => error,
-                    outcome => return outcome,
-                },
+            let outcome = match self.leader {
+                ..0 => Err(unreachable(format!("{} has no leader", partition_name(&self.partition)))),
+                leader => inspect::ask(self.session, leader, &query).await,
             };
-
-            if !self.session.backoff(deadline).await {
-                return Err(error);
+            match outcome {
+                Ok(batches) => return Ok(batches),
+                Err(error) => retries.backoff(error).await?,
             }
             self.leader = -1;
         }
     }
-}
-
-fn is_leader_change(error: &Error) -> bool {
-    error.kind == ErrorKind::Unreachable
-        || matches!(error.code, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::OffsetNotAvailable))
 }

@@ -6,6 +6,7 @@ pub mod check;
 mod key_comparison;
 mod mirror_reader;
 pub mod promotion;
+mod query_routing;
 pub mod registry_claim;
 pub mod repair;
 pub mod reversal;
@@ -13,4 +14,4 @@ mod status;
 pub mod truncation_plan;
 pub mod verification;
 
-pub use status::{describe, find, no_such_link, stored};
+pub use status::{describe, find, find_with_promotion_offsets, no_such_link, stored};

@@ -5,7 +5,8 @@ use env::Instant;
 use private_api::links::{LinkChange, Phase, PlanPromotion, PromotionPlan};
 
 use super::changes;
-use super::status::{ask_coordinator, stored};
+use super::query_routing::ask_coordinator;
+use super::status::stored;
 use crate::{Error, ErrorKind, Session};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -78,9 +79,13 @@ pub async fn plan(
         match outcome {
             Ok(plan) if plan.obstacles.is_empty() || is_late => return Ok(plan),
             Ok(plan) => on_obstacles(&plan.obstacles),
-            Err(error) if error.kind == ErrorKind::Unreachable && !is_late => on_obstacles(&[error.message]),
+            Err(error) if is_retriable(&error) && !is_late => on_obstacles(&[error.message]),
             Err(error) => return Err(error),
         }
         clock.sleep_until(next_at).await;
     }
+}
+
+fn is_retriable(error: &Error) -> bool {
+    error.kind == ErrorKind::Unreachable || error.code == Some(protocol::ErrorCode::BrokerNotAvailable)
 }

@@ -9,7 +9,7 @@ use private_api::links::{
 };
 use record::TopicPartition;
 
-use super::status::ask_any;
+use super::query_routing::ask_any;
 use super::truncation_plan::{SetAside, TruncationPlan};
 use crate::admin::log_end_offsets;
 use crate::offset_lookup::{self, LATEST};

@@ -1,11 +1,10 @@
 //! Reads the status of links: their metadata from any broker, and their lag and problems from their coordinators.
 use std::time::Duration;
 
-use private_api::Query;
-use private_api::links::{DescribeLinks, LinkStatus};
+use private_api::links::{DescribeLinks, LinkStatus, TopicState, TopicStatus};
 
-use crate::request_routing::is_coordinator_error;
-use crate::{Error, ErrorKind, Session, Topics, inspect};
+use super::query_routing::ask_any;
+use crate::{Error, Session, inspect};
 
 /// How long a coordinator may take, so that one that hangs does not hide the metadata.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,6 +33,21 @@ pub async fn find(session: &Session, name: &str) -> Result<LinkStatus, Error> {
     describe(session, Some(name)).await?.pop().ok_or_else(|| no_such_link(name))
 }
 
+/// Like [`find`], but waits for some seconds at most until the leaders of all open topics have told their promotion offsets.
+pub async fn find_with_promotion_offsets(session: &Session, name: &str) -> Result<LinkStatus, Error> {
+    let lacks_offsets = |it: &TopicStatus| {
+        matches!(it.linked.state, TopicState::Drill | TopicState::Promoted)
+            && it.promotion_offsets.len() < it.partitions
+    };
+    let deadline = session.propagation_deadline();
+    loop {
+        let status = find(session, name).await?;
+        if !status.topics.iter().any(lacks_offsets) || !session.backoff(deadline).await {
+            return Ok(status);
+        }
+    }
+}
+
 /// Returns what the metadata has about a link, without a request to its coordinator.
 pub async fn stored(session: &Session, name: &str) -> Result<Option<LinkStatus>, Error> {
     Ok(ask_any(session, &DescribeLinks { name: Some(name.to_owned()) }).await?.pop())
@@ -41,34 +55,4 @@ pub async fn stored(session: &Session, name: &str) -> Result<Option<LinkStatus>,
 
 pub fn no_such_link(name: &str) -> Error {
     Error::not_found(format!("there is no link {name}")).hint("`ottla link status` lists the links")
-}
-
-/// Sends a query to the link's coordinator, and repeats it while there is none or it moves.
-pub(super) async fn ask_coordinator<Q: Query>(session: &Session, name: &str, query: &Q) -> Result<Q::Result, Error> {
-    let deadline = session.deadline();
-    loop {
-        let status = stored(session, name).await?.ok_or_else(|| no_such_link(name))?;
-        let error = match status.coordinator {
-            None => Error::new(format!("the link {name} has no coordinator")),
-            Some(coordinator) => match inspect::ask(session, coordinator, query).await {
-                Err(error) if error.code.is_some_and(|code| is_coordinator_error(code.code())) => error,
-                Err(error) if error.kind == ErrorKind::Unreachable => error,
-                outcome => return outcome,
-            },
-        };
-
-        if !session.backoff(deadline).await {
-            return Err(Error { kind: ErrorKind::Unreachable, ..error }.hint("`ottla cluster health` says why"));
-        }
-    }
-}
-
-/// Sends a query to any broker, and repeats it while brokers restart.
-pub(super) async fn ask_any<Q: Query>(session: &Session, query: &Q) -> Result<Q::Result, Error> {
-    if session.client.cluster().brokers.is_empty() {
-        session.metadata(Topics::None).await?;
-    }
-    let attempt = || async { inspect::ask_on(&session.client.any().await?, -1, query, session.timeout).await };
-    let result = session.across_restarts(attempt).await;
-    result.map_err(|error| Error { message: error.message.replace("broker -1", "a broker"), ..error })
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::batch_comparison::{BatchComparison, compare_from};
 use super::key_comparison;
 use super::mirror_reader::MirrorReader;
-use super::status::ask_coordinator;
+use super::query_routing::ask_coordinator;
 use crate::{Error, Session, Topics};
 
 /// How many partitions are read at once.
