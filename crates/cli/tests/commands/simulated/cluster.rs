@@ -65,23 +65,21 @@ impl User {
 
 /// Starts the brokers up to `count`, in the given racks if there are any, and runs the test.
 pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl AsyncFnOnce(Cluster) + Send + 'static) {
-    sim_cluster::simulate(Settings::seed(1), move |world| {
-        TEST.set(Some(Box::pin(async move {
-            let mut nodes = sim_cluster::Cluster::new(&world, 4, 3);
-            nodes.base_keys = ["ottla.balance.after.ms=-1", "replica.fetch.max.bytes=32768"].map(str::to_owned).into();
-            nodes.node_keys.extend((1..).zip(racks.iter().map(|rack| vec![format!("broker.rack={rack}")])));
+    simulate(async move |world| {
+        let mut nodes = sim_cluster::Cluster::new(&world, 4, 3);
+        nodes.base_keys = ["ottla.balance.after.ms=-1", "replica.fetch.max.bytes=32768"].map(str::to_owned).into();
+        nodes.node_keys.extend((1..).zip(racks.iter().map(|rack| vec![format!("broker.rack={rack}")])));
 
-            let cluster = Cluster {
-                hosts: nodes.machines.clone(),
-                env: world.env(),
-                bootstrap: Cell::new(1),
-                overrides: RefCell::default(),
-                nodes: Mutex::new(nodes),
-                world,
-            };
-            cluster.start(1..=count).await;
-            test(cluster).await;
-        })));
+        let cluster = Cluster::of(nodes);
+        cluster.start(1..=count).await;
+        test(cluster).await;
+    });
+}
+
+/// Runs a test that makes its own clusters.
+pub fn simulate(test: impl AsyncFnOnce(World) + Send + 'static) {
+    sim_cluster::simulate(Settings::seed(1), move |world| {
+        TEST.set(Some(Box::pin(async move { test(world).await })));
         poll_fn(|context| {
             let mut test = TEST.take().expect("a test runs");
             let polled = test.as_mut().poll(context);
@@ -92,6 +90,22 @@ pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl Async
 }
 
 impl Cluster {
+    pub fn of(nodes: sim_cluster::Cluster) -> Cluster {
+        Cluster {
+            world: nodes.world.clone(),
+            hosts: nodes.machines.clone(),
+            env: nodes.world.env(),
+            bootstrap: Cell::new(1),
+            overrides: RefCell::default(),
+            nodes: Mutex::new(nodes),
+        }
+    }
+
+    /// Gives each broker the client properties of a cluster link.
+    pub async fn write_link_file(&self, link: &str, properties: &str) {
+        self.nodes.lock().await.write_link_file(link, properties);
+    }
+
     /// Starts these nodes concurrently, and waits until they serve.
     pub async fn start(&self, ids: impl IntoIterator<Item = i32>) {
         let mut nodes = self.nodes.lock().await;

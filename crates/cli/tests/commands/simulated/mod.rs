@@ -11,6 +11,7 @@ mod discarded_records;
 mod groups;
 mod hanging_transactions;
 mod health;
+mod links;
 mod lost_batches;
 mod misconfigured_brokers;
 mod ordinary_work;

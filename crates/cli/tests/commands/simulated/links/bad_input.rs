@@ -1,0 +1,197 @@
+//! Tests what a link does with a source that is wrong or has changed: it waits or stops, health names the cause and the
+//! command, and no record is deleted.
+use serde_json::json;
+
+use super::sites::{AUTHORIZER, assert_mirrored, has_set_aside, start_site, with_sites};
+use crate::simulated::cluster::Cluster;
+
+const SASL: [&str; 6] = [
+    AUTHORIZER[0],
+    AUTHORIZER[1],
+    "listeners=PLAINTEXT://{ip}:9092,SASL_PLAINTEXT://{ip}:9094",
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+    "sasl.enabled.mechanisms=PLAIN",
+    "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+     required user_link=\"right-sesame\";",
+];
+
+async fn use_password(source: &Cluster, standby: &Cluster, password: &str) {
+    sim_cluster::add_secret(password);
+    let properties = format!(
+        "bootstrap.servers={}:9094\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required username=\"link\" password=\"{password}\";",
+        source.hosts[&1].ip()
+    );
+    standby.write_link_file("dr", &properties).await;
+}
+
+async fn assert_shows_no_password(cluster: &Cluster) {
+    for line in ["link check dr", "link status -o json", "link verify dr", "cluster health -o json"] {
+        let output = cluster.run(line).await;
+        assert!(!output.out.contains("sesame") && !output.err.contains("sesame"), "{}{}", output.out, output.err);
+    }
+}
+
+async fn fill(source: &Cluster) {
+    source.ok("topic create orders -p 1").await;
+    source.write("orders", 0, "a b").await;
+}
+
+#[test]
+fn a_wrong_password_or_a_missing_permission_is_named_and_only_delays_the_mirror() {
+    with_sites(1, &SASL, async |source, standby| {
+        fill(&source).await;
+        use_password(&source, &standby, "wrong-sesame").await;
+        standby.expect("link create dr", 1, "correct the security settings in dr.properties").await;
+        assert_shows_no_password(&standby).await;
+
+        use_password(&source, &standby, "right-sesame").await;
+        source.ok("acl add --allow User:link --operation describe,describe-configs --cluster").await;
+        source.ok("acl add --allow User:link --operation describe --topic orders").await;
+        let refused = standby.expect("link create dr", 1, "Give it Read").await;
+        refused.expect(1, "Give the link DescribeConfigs");
+        assert_eq!(standby.json("link status").await, json!([]));
+
+        source.ok("acl add --allow User:link --operation read,describe-configs --topic orders").await;
+        standby.create_link().await;
+        source.ok("acl remove --allow User:link --operation read --topic orders").await;
+        source.write("orders", 0, "c").await;
+        standby.until_finding("link-behind", &["orders", "give it Read"]).await;
+
+        use_password(&source, &standby, "wrong-sesame").await;
+        standby.until_finding("link-source-fails", &["correct the security settings in dr.properties"]).await;
+        assert_shows_no_password(&standby).await;
+        assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
+
+        source.ok("acl add --allow User:link --operation read --topic orders").await;
+        use_password(&source, &standby, "right-sesame").await;
+        assert_mirrored(&source, &standby, "orders").await;
+    });
+}
+
+#[test]
+fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
+    with_sites(1, &[], async |source, standby| {
+        fill(&source).await;
+        let use_address =
+            async |address: &str| standby.write_link_file("dr", &format!("bootstrap.servers={address}")).await;
+        standby.expect("link create other", 1, "other.properties").await;
+        use_address(&source.address().replace("9092", "9099")).await;
+        standby.expect("link check dr", 1, "bootstrap.servers in dr.properties").await;
+        use_address(&standby.address()).await;
+        standby.expect("link create dr", 1, "names this cluster itself").await;
+
+        use_address(&source.address()).await;
+        standby.create_link().await;
+        let other = start_site(&source.world, "north", 1, &[]).await;
+        other.ok("topic create orders -p 1").await;
+        other.write("orders", 0, "x y z").await;
+        use_address(&other.address()).await;
+        standby
+            .until_finding("link-source-fails", &["responds in place of the source", "ottla link failover dr"])
+            .await;
+        standby.expect("link verify dr --topic orders", 12, "responds in place of the source").await;
+        standby.expect("link status dr --wait 3s", 12, "responds in place of the source").await;
+        assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
+
+        use_address(&source.address()).await;
+        source.write("orders", 0, "c").await;
+        assert_mirrored(&source, &standby, "orders").await;
+    });
+}
+
+#[test]
+fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
+    with_sites(1, &[], async |source, standby| {
+        source.ok("topic create orders -p 1").await;
+        source.write("orders", 0, "first-life").await;
+        standby.create_link().await;
+        standby.expect("link repair dr orders", 1, "has not stopped").await;
+
+        source.ok("topic delete orders").await;
+        fill(&source).await;
+        standby.until_finding("mirror-stopped", &["ottla link repair dr orders"]).await;
+        standby.expect("link verify dr", 1, "mirrors the topic id").await;
+        standby.expect("link status dr --wait 60s", 12, "has stopped").await;
+        standby.expect("link repair dr orders --dry-run", 0, "1 record of 1 partition").await;
+        assert_eq!(standby.records("orders").await, "0@0:first-life");
+
+        standby.ok("link repair dr orders").await;
+        assert_mirrored(&source, &standby, "orders").await;
+        assert!(has_set_aside(&standby.hosts[&1], b"first-life"));
+    });
+}
+
+#[test]
+fn a_restored_source_stops_the_mirror_and_a_repair_sets_only_the_difference_aside() {
+    with_sites(1, &[], async |source, standby| {
+        fill(&source).await;
+        source.write("orders", 0, "c d e").await;
+        source.stop(1).await;
+        let backup = source.hosts[&1].disk().fork();
+        source.start([1]).await;
+        source.write("orders", 0, "only-copy only-copy only-copy").await;
+        standby.create_link().await;
+
+        // The restored log has grown beyond the mirror's end when the link sees it again.
+        standby.ok("link pause dr").await;
+        source.kill(1).await;
+        source.hosts[&1].replace_disk(backup);
+        source.start([1]).await;
+        source.write("orders", 0, "v w x y z").await;
+        standby.expect("link verify dr --deep", 1, "another batch than its source at offset 5").await;
+        standby.ok("link resume dr").await;
+
+        standby.until_finding("mirror-stopped", &["the source has lost records", "ottla link repair dr orders"]).await;
+        standby.expect("link promote dr --wait 5s", 11, "has stopped").await;
+        assert!(standby.records("orders").await.ends_with("0@7:only-copy"));
+        assert_eq!(standby.json("link repair dr orders --copy-again --dry-run").await["set_aside"][0]["records"], 8);
+
+        let set_aside = json!([{"topic": "orders", "partition": 0, "from": 5, "end": 8, "records": 3}]);
+        assert_eq!(standby.json("link repair dr orders").await["set_aside"], set_aside);
+        assert_mirrored(&source, &standby, "orders").await;
+        assert!(has_set_aside(&standby.hosts[&1], b"only-copy"));
+    });
+}
+
+#[test]
+fn a_mirror_that_retention_has_overtaken_stops_until_a_repair_skips_the_gap() {
+    with_sites(1, &[], async |source, standby| {
+        fill(&source).await;
+        standby.create_link().await;
+        standby.ok("link pause dr").await;
+        source.write("orders", 0, "c d e").await;
+        source.ok("topic trim orders --to 4").await;
+        standby.ok("link resume dr").await;
+
+        standby.until_finding("mirror-stopped", &["has deleted the records", "ottla link repair dr orders"]).await;
+        assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
+        standby.expect("link repair dr orders", 0, "orders/0 skips the offsets 2 to 4").await;
+        assert_mirrored(&source, &standby, "orders").await;
+    });
+}
+
+#[test]
+fn a_topic_or_a_group_that_exists_is_reported_and_left_alone() {
+    with_sites(1, &[], async |source, standby| {
+        fill(&source).await;
+        source.ok("topic create invoices -p 1").await;
+        source.write("invoices", 0, "c d").await;
+        source.ok("group seek readers --to 2 --topic invoices").await;
+        standby.ok("topic create orders -p 1").await;
+        standby.write("orders", 0, "local").await;
+        standby.ok("group seek readers --to 1 --topic orders").await;
+
+        standby.expect("link create dr", 0, "will not mirror orders").await;
+        standby.until_finding("link-incomplete", &["orders", "--exclude-topics"]).await;
+        standby.until_finding("link-incomplete", &["readers"]).await;
+        standby.expect("link promote dr", 0, "a topic of that name exists here").await;
+        assert_eq!(standby.records("orders").await, "0@0:local");
+        assert_eq!(standby.offsets("readers").await, json!([1]));
+
+        // A producer that was left behind writes after the promotion.
+        source.write("invoices", 0, "late").await;
+        standby.until_finding("link-writes-on-both-sides", &["invoices", "ottla link reverse dr"]).await;
+        standby.expect("link verify dr", 0, "offsets 2 to 3 of invoices/0, which were not mirrored").await;
+    });
+}

@@ -1,0 +1,152 @@
+//! Tests the move from one cluster to another: `check`, `create`, `alter`, `status`, `verify`, `promote` and `delete`.
+use serde_json::json;
+
+use super::sites::{AUTHORIZER, assert_mirrored, with_sites};
+use crate::harness::row;
+use crate::simulated::cluster::User;
+
+#[test]
+fn a_migration_keeps_offsets_groups_configs_acls_and_schema_ids() {
+    with_sites(3, &["allow.everyone.if.no.acl.found=true", AUTHORIZER[0], AUTHORIZER[1]], async |old, new| {
+        old.ok("topic create orders -p 2 --set retention.ms=86400000").await;
+        old.write("orders", 0, "a b c").await;
+        old.write("orders", 1, "d e").await;
+        old.begin_transaction("orders", "aborted").await.abort_transaction().await.unwrap();
+        old.begin_transaction("orders", "committed").await.commit_transaction().await.unwrap();
+        old.ok("topic trim orders -p 0 --to 1").await;
+        old.ok("group seek readers --to 2 --topic orders").await;
+        old.ok("acl add --allow User:alice --operation read --topic invoices").await;
+        let letter_id = old.register("Letter").await;
+
+        new.expect("link check dr --acls", 0, "2 topics with 3 partitions").await;
+        new.expect("link create dr --acls --dry-run", 0, "nothing was changed").await;
+        assert_eq!(new.json("link status").await, json!([]));
+        for _ in 0..2 {
+            new.ok("link create dr --acls").await;
+        }
+        assert_mirrored(&old, &new, "orders").await;
+        assert_eq!(new.records("orders").await, "0@1:b 0@2:c 0@5:committed 1@0:d 1@1:e");
+        assert_eq!((new.offsets("readers").await, new.schema_id("Letter").await), (json!([2, 2]), letter_id));
+        new.expect("config get topic orders retention.ms -o json", 0, "86400000").await;
+        new.expect("acl list", 0, "User:alice").await;
+        new.assert_refuses_records("orders").await;
+        new.expect("topic delete orders", 1, "belongs to the link dr").await;
+
+        old.write("orders", 1, "last").await;
+        new.expect("link promote dr --dry-run", 0, "promoting 2 topics and 1 group").await;
+        assert_eq!(new.phase().await, "mirroring");
+        new.expect("link promote dr", 0, "registry owns the topic _schemas").await;
+        new.expect("link promote dr", 0, "promoted already").await;
+
+        new.write("orders", 1, "new").await;
+        new.expect("consume orders --group readers --exit", 0, "last\nnew\n").await;
+        assert!(new.records("orders").await.ends_with("1@2:last 1@3:new"));
+        assert_eq!(new.register("Parcel").await, letter_id + 1);
+        new.expect("link verify dr --deep", 0, "partitions: 3").await;
+
+        new.ok("link delete dr").await;
+        new.expect("link status dr", 3, "there is no link dr").await;
+        new.write("orders", 0, "after").await;
+    });
+}
+
+#[test]
+fn topics_move_one_by_one_with_their_groups_once_their_clients_have_stopped() {
+    with_sites(1, &[], async |old, new| {
+        for topic in ["orders", "invoices"] {
+            old.ok(&format!("topic create {topic} -p 1")).await;
+            old.write(topic, 0, "a b").await;
+            old.ok(&format!("group seek of-{topic} --to 1 --topic {topic}")).await;
+        }
+        new.create_link().await;
+
+        let mut open = old.begin_transaction("orders", "c").await;
+        new.expect("link promote dr --topic orders --wait 8s", 11, "has a transaction open at the source").await;
+        open.commit_transaction().await.unwrap();
+
+        let member = User::default();
+        let refused = async {
+            old.sleep(8).await;
+            new.expect("link promote dr --topic orders --wait 3s", 11, "of-orders has members at the source").await;
+            assert_eq!(new.topic_state("orders").await, "mirror");
+            member.press_ctrl_c();
+        };
+        tokio::join!(old.run_as(&member, "consume orders --group of-orders"), refused);
+
+        new.expect("link promote dr --topic order", 2, "has no topic order").await;
+        new.expect("link promote dr --topic orders", 0, "promoted 1 topic and 1 group").await;
+        new.write("orders", 0, "d").await;
+        assert_eq!(new.expect("consume orders --group of-orders --exit", 0, "").await.out, "d\n");
+
+        old.write("invoices", 0, "c").await;
+        new.assert_refuses_records("invoices").await;
+        assert_mirrored(&old, &new, "invoices").await;
+        new.expect("link delete dr", 1, "These mirrors are not promoted: invoices").await;
+
+        new.expect("link promote dr", 0, "promoted 1 topic and 1 group").await;
+        assert_eq!(new.expect("consume invoices --group of-invoices --exit", 0, "").await.out, "b\nc\n");
+    });
+}
+
+#[test]
+fn a_link_follows_its_settings_and_the_changes_of_its_source() {
+    with_sites(1, &[], async |old, new| {
+        for topic in ["orders", "logs"] {
+            old.ok(&format!("topic create {topic} -p 1")).await;
+            old.write(topic, 0, "a").await;
+        }
+        new.expect("link create dr --topics (", 1, "is not a regular expression").await;
+        new.expect("link create dr --set retention.ms=1", 1, "takes retention.ms from its source").await;
+        new.ok("link create dr --exclude-topics l.* --rate 1MiB --set min.insync.replicas=1").await;
+        new.catch_up().await;
+        new.expect("topic describe logs", 3, "").await;
+
+        new.ok("link pause dr").await;
+        old.write("orders", 0, "b").await;
+        old.ok("topic alter orders --set retention.ms=7200000").await;
+        old.ok("topic add-partitions orders --total 2").await;
+        old.write("orders", 1, "c").await;
+        new.expect("link status dr --wait 5s", 12, "`paused`").await;
+        new.expect("link verify dr", 0, "not compared: Configs, group offsets and ACLs, because it is paused").await;
+        assert_eq!(new.records("orders").await, "0@0:a");
+
+        new.ok("link resume dr").await;
+        new.ok("link alter dr --exclude-topics= --no-rate").await;
+        assert_mirrored(&old, &new, "orders").await;
+        assert_eq!(new.records("logs").await, "0@0:a");
+        let status = new.json("link status dr").await;
+        assert_eq!(status["link"]["settings"]["bytes_per_second_max"], json!(null));
+        assert_eq!(status["link"]["settings"]["topic_configs"], json!({"min.insync.replicas": "1"}));
+        assert_eq!(row(&status["topics"], "name", "orders")["partitions"], 2);
+
+        new.expect("link alter dr --topics orders", 1, "--delete-mirrors").await;
+        new.expect("link alter dr --topics orders --delete-mirrors", 0, "deleted with their records: logs").await;
+        new.expect("topic describe logs", 3, "").await;
+        new.ok("link delete dr --delete-mirrors").await;
+        new.expect("topic describe orders", 3, "").await;
+        assert_eq!(old.records("orders").await, "0@0:a 0@1:b 1@0:c");
+    });
+}
+
+#[test]
+fn compacted_topics_are_equal_if_each_key_has_the_same_last_value() {
+    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |old, new| {
+        let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
+        old.ok(&format!("topic create prices -p 1 {configs}")).await;
+        old.write("prices", 0, "a=1 b=1 c=1").await;
+        new.create_link().await;
+        new.ok("link pause dr").await;
+
+        // Only the source has the later records, for which it removes those that the mirror still has.
+        old.write("prices", 0, "a=2 b=").await;
+        old.sleep(6).await;
+        old.write("prices", 0, "d=1").await;
+        old.until("the source is compacted", async || old.records("prices").await.starts_with("0@2:")).await;
+        assert_eq!(new.json("link verify dr --deep").await["keys"], 3);
+        new.expect("link verify dr", 0, "not compared: Compaction has changed").await;
+
+        new.ok("link resume dr").await;
+        new.catch_up().await;
+        assert_eq!(new.json("link verify dr --deep").await["keys"], 4);
+    });
+}

@@ -1,0 +1,5 @@
+//! Runs `ottla link` between two simulated clusters. The link's name is `dr` on both.
+mod bad_input;
+mod migration;
+mod sites;
+mod standby;

@@ -1,0 +1,187 @@
+//! Two simulated clusters that can mirror each other, and the clients of the tests of links.
+use std::path::Path;
+
+use client::producer::{Producer, ProducerConfig, ProducerRecord, TransactionVersion};
+use client::{Address, ConnectionOptions, Session};
+use env::Disk;
+use env::sim::{Host, World};
+use serde_json::{Value, json};
+use sim_cluster::{DATA, LINK_CONFIG_DIR};
+
+use crate::harness::row;
+use crate::simulated::cluster::{Cluster, simulate};
+
+pub const AUTHORIZER: [&str; 2] =
+    ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
+
+/// Starts the clusters `east` and `west` with this many brokers each. Each has a link file that names the other.
+pub fn with_sites(
+    brokers: i32,
+    keys: &'static [&'static str],
+    test: impl AsyncFnOnce(Cluster, Cluster) + Send + 'static,
+) {
+    simulate(async move |world| {
+        let (east, west) =
+            tokio::join!(start_site(&world, "east", brokers, keys), start_site(&world, "west", brokers, keys));
+        east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
+        west.write_link_file("dr", &format!("bootstrap.servers={}", east.address())).await;
+        test(east, west).await;
+    });
+}
+
+pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
+    let mut nodes = sim_cluster::Cluster::named(world, name, brokers, brokers);
+    nodes.base_keys = vec![format!("ottla.link.config.dir={LINK_CONFIG_DIR}"), "ottla.balance.after.ms=-1".to_owned()];
+    for topic in ["offsets.topic", "transaction.state.log"] {
+        nodes.base_keys.extend([format!("{topic}.num.partitions=2"), format!("{topic}.replication.factor={brokers}")]);
+    }
+    nodes
+        .base_keys
+        .extend(["transaction.state.log.min.isr=1".to_owned(), format!("default.replication.factor={brokers}")]);
+    nodes.base_keys.extend(keys.iter().map(|key| (*key).to_owned()));
+
+    let cluster = Cluster::of(nodes);
+    cluster.start(1..=brokers).await;
+    cluster
+}
+
+/// Drops all packets between two clusters, until the world is healed.
+pub fn disconnect(one: &Cluster, other: &Cluster) {
+    for host in one.hosts.values() {
+        other.hosts.values().for_each(|other| one.world.partition(host, other));
+    }
+}
+
+/// Asserts that both clusters have the same records at the same offsets, and that `verify` agrees.
+pub async fn assert_mirrored(source: &Cluster, standby: &Cluster, topic: &str) {
+    standby.catch_up().await;
+    assert_eq!(standby.records(topic).await, source.records(topic).await);
+    standby.expect("link verify dr --deep", 0, "no difference was found").await;
+}
+
+/// Whether a file in `set-aside/` has these bytes.
+pub fn has_set_aside(host: &Host, bytes: &[u8]) -> bool {
+    let disk = host.disk();
+    let mut paths = vec![Path::new(DATA).join("set-aside")];
+    while let Some(path) = paths.pop() {
+        match env::disk::read_file(&disk, &path, 1 << 20) {
+            Ok(file) if file.windows(bytes.len()).any(|window| window == bytes) => return true,
+            Ok(_) => {}
+            Err(_) => paths.extend(disk.read_dir(&path).into_iter().flatten().map(|it| path.join(it.name))),
+        }
+    }
+    false
+}
+
+impl Cluster {
+    pub fn address(&self) -> String {
+        format!("{}:9092", self.hosts[&1].ip())
+    }
+
+    fn session(&self) -> Session {
+        Session::new(self.env.clone(), Address::parse_list(&self.address()).unwrap(), ConnectionOptions::default())
+    }
+
+    pub async fn ok(&self, line: &str) {
+        self.expect(line, 0, "").await;
+    }
+
+    /// Writes each word as a batch. A word is a value, or `key=value`, or `key=` for a tombstone.
+    pub async fn write(&self, topic: &str, partition: i32, words: &str) {
+        let config = ProducerConfig { partition: Some(partition), ..ProducerConfig::default() };
+        let mut producer = Producer::open(self.session(), topic.to_owned(), config).await.unwrap();
+        self.send(&mut producer, words).await;
+    }
+
+    /// Writes to partition 0 in a transaction, which stays open.
+    pub async fn begin_transaction(&self, topic: &str, words: &str) -> Producer {
+        let config = ProducerConfig { partition: Some(0), ..ProducerConfig::default() };
+        let (topic, id) = (topic.to_owned(), format!("writer of {words}"));
+        let opened = Producer::open_transactional(self.session(), topic, config, id, TransactionVersion::V2);
+        let mut producer = opened.await.unwrap();
+        self.send(&mut producer, words).await;
+        producer
+    }
+
+    async fn send(&self, producer: &mut Producer, words: &str) {
+        let clock = &self.env.clock;
+        for word in words.split(' ') {
+            let (key, value) = word.split_once('=').map_or((None, word), |(key, value)| (Some(key.into()), value));
+            let (value, number) = ((!value.is_empty()).then(|| value.into()), producer.acknowledged());
+            producer.append(&ProducerRecord { key, value, number, ..ProducerRecord::default() }, clock.now());
+
+            while !producer.is_empty() {
+                match producer.dispatch(clock.now(), true) {
+                    Some(retry_at) => clock.sleep_until(retry_at).await,
+                    None => {
+                        let done = producer.completion().await;
+                        producer.complete(done).await.unwrap();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the committed records as words `partition@offset:value`.
+    pub async fn records(&self, topic: &str) -> String {
+        let line = format!("consume {topic} --offset start --exit --isolation read_committed --format %p@%o:%v\\n");
+        let out = self.expect(&line, 0, "").await.out;
+        let mut records: Vec<&str> = out.lines().collect();
+        records.sort_by_key(|record| record.split('@').next());
+        records.join(" ")
+    }
+
+    pub async fn assert_refuses_records(&self, topic: &str) {
+        let refused = self.run(&format!("bench produce {topic} -n 1 --timeout 2s")).await;
+        assert!(refused.code != 0 && refused.err.contains("NOT_LEADER_OR_FOLLOWER"), "{}", refused.err);
+    }
+
+    /// Returns a group's committed offsets, in the order of their partitions.
+    pub async fn offsets(&self, group: &str) -> Value {
+        let described = self.json(&format!("group describe {group}")).await;
+        described[0]["partitions"].as_array().unwrap().iter().map(|row| row["committed"].clone()).collect()
+    }
+
+    /// Registers a schema under a new subject, and returns its id.
+    pub async fn register(&self, subject: &str) -> i64 {
+        let schema = json!({"type": "record", "name": subject, "fields": []}).to_string();
+        env::disk::replace_file(&*self.env.disk, Path::new("/schema.avsc"), schema.as_bytes()).unwrap();
+        self.ok(&format!("schema register {subject} /schema.avsc")).await;
+        self.schema_id(subject).await
+    }
+
+    pub async fn schema_id(&self, subject: &str) -> i64 {
+        self.json(&format!("schema get {subject}")).await["id"].as_i64().unwrap()
+    }
+
+    pub async fn create_link(&self) {
+        self.ok("link create dr").await;
+        self.catch_up().await;
+    }
+
+    pub async fn catch_up(&self) {
+        self.ok("link status dr --wait 60s").await;
+    }
+
+    pub async fn phase(&self) -> Value {
+        self.json("link status dr").await["link"]["phase"].clone()
+    }
+
+    pub async fn topic_state(&self, topic: &str) -> Value {
+        row(&self.json("link status dr").await["topics"], "name", topic)["linked"]["state"].clone()
+    }
+
+    /// Waits until health has a finding with this code that says all the texts.
+    pub async fn until_finding(&self, code: &str, texts: &[&str]) {
+        let mut health = Value::Null;
+        for _ in 0..30 {
+            health = self.run("cluster health -o json").await.json();
+            let mut findings = health["findings"].as_array().unwrap().iter().filter(|finding| finding["code"] == code);
+            if findings.any(|finding| texts.iter().all(|text| finding.to_string().contains(text))) {
+                return;
+            }
+            self.sleep(3).await;
+        }
+        panic!("health has no {code} with {texts:?}: {health}");
+    }
+}

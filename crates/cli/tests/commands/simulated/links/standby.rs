@@ -1,0 +1,162 @@
+//! Tests the changes of sides between two clusters of Ottla: `failover`, `reverse`, `switchover`, `demote` and `drill`.
+use serde_json::json;
+
+use super::sites::{assert_mirrored, disconnect, has_set_aside, with_sites};
+use crate::simulated::cluster::Cluster;
+
+/// Gives `east` a topic, a group and a schema, and makes `west` its standby.
+async fn set_up(east: &Cluster, west: &Cluster) {
+    east.ok("topic create orders -p 2").await;
+    east.write("orders", 0, "a b").await;
+    east.write("orders", 1, "c").await;
+    east.ok("group seek readers --to 1 --topic orders").await;
+    assert_eq!(east.register("Letter").await, 1);
+    west.create_link().await;
+}
+
+fn switchover_from(source: &Cluster) -> String {
+    format!("link switchover dr --source-bootstrap-server {}", source.address())
+}
+
+#[test]
+fn a_failover_aborts_open_transactions_and_the_failback_sets_the_lost_tail_aside() {
+    with_sites(3, &[], async |east, west| {
+        set_up(&east, &west).await;
+        let mut open = east.begin_transaction("orders", "torn").await;
+        west.catch_up().await;
+        east.expect("link reverse dr", 1, "promote it or fail it over first").await;
+
+        disconnect(&east, &west);
+        open.commit_transaction().await.unwrap();
+        east.write("orders", 1, "lost lost").await;
+        east.ok("group seek readers --to end").await;
+        west.expect("link promote dr --wait 5s", 11, "no current recovery point").await;
+        west.expect("link failover dr --dry-run", 0, "The recovery point is").await;
+        assert_eq!(west.phase().await, "mirroring");
+
+        let failover = west.json("link failover dr").await;
+        let offsets = failover["promotion_offsets"].as_array().unwrap().iter().filter(|it| it["topic"] == "orders");
+        assert_eq!(offsets.map(|it| &it["offset"]).collect::<Vec<_>>(), [3, 1]);
+        west.write("orders", 0, "d").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@1:b 0@4:d 1@0:c");
+        assert_eq!(west.offsets("readers").await, json!([1, 1]));
+        assert_eq!(west.register("Parcel").await, 1_000_002);
+        west.ok("link failover dr").await;
+        assert_eq!(west.register("Stamp").await, 1_000_003, "a repetition skips no further ids");
+
+        east.world.heal();
+        west.until_finding("link-writes-on-both-sides", &["orders", "ottla link reverse dr"]).await;
+        let set_aside = json!([
+            {"topic": "orders", "partition": 0, "from": 3, "end": 4, "records": 1},
+            {"topic": "orders", "partition": 1, "from": 1, "end": 3, "records": 2},
+        ]);
+        assert_eq!(east.json("link reverse dr --dry-run").await["set_aside"], set_aside);
+        assert_eq!(east.json("link status").await, json!([]));
+        assert_eq!(east.json("link reverse dr").await["set_aside"], set_aside);
+        east.expect("link reverse dr", 0, "reversed already").await;
+        assert!(east.hosts.values().all(|host| has_set_aside(host, b"lost")));
+        assert_mirrored(&west, &east, "orders").await;
+        assert_eq!(east.offsets("readers").await, json!([1, 1]));
+
+        east.expect(&switchover_from(&west), 0, "No record is set aside").await;
+        east.write("orders", 1, "home").await;
+        assert_eq!(east.register("Box").await, 1_000_004);
+        assert_mirrored(&east, &west, "orders").await;
+        west.assert_refuses_records("orders").await;
+    });
+}
+
+#[test]
+fn a_switchover_that_cannot_end_leaves_the_source_open() {
+    with_sites(1, &[], async |east, west| {
+        set_up(&east, &west).await;
+        let switchover = switchover_from(&east);
+        west.expect(&switchover_from(&west), 1, "but the source is").await;
+        west.expect(&format!("{switchover} --dry-run"), 0, "nothing was changed").await;
+
+        east.write_link_file("dr", "").await;
+        west.expect(&switchover, 1, "could not mirror this cluster").await;
+        assert_eq!(east.json("link status").await, json!([]));
+        east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
+
+        // The source reaches the standby, which cannot read the source.
+        west.write_link_file("dr", "").await;
+        west.sleep(6).await;
+        west.expect(&format!("{switchover} --wait 3s"), 11, "The source accepts writes again").await;
+        east.write("orders", 0, "d").await;
+        east.ok("group seek readers --to end").await;
+        assert_eq!(east.register("Parcel").await, 2);
+        assert_eq!((west.phase().await, east.json("link status").await), (json!("mirroring"), json!([])));
+    });
+}
+
+#[test]
+fn a_switchover_finishes_what_an_interrupted_one_has_begun() {
+    with_sites(1, &[], async |mut source, mut standby| {
+        set_up(&source, &standby).await;
+        for steps_done in 0..4 {
+            let open = source.begin_transaction("orders", &format!("open-{steps_done}")).await;
+            source.write("orders", 1, &format!("round-{steps_done}")).await;
+            let steps =
+                [(&source, "link demote dr --topics .*"), (&standby, "link promote dr"), (&source, "link reverse dr")];
+            for (cluster, line) in &steps[..steps_done] {
+                cluster.ok(line).await;
+            }
+
+            standby.expect(&switchover_from(&source), 0, "the switchover is done").await;
+            drop(open);
+            (source, standby) = (standby, source);
+            assert_eq!(source.register(&format!("Round{steps_done}")).await, 2 + steps_done as i64);
+            assert_mirrored(&source, &standby, "orders").await;
+        }
+        let records = "0@0:a 0@1:b 1@0:c 1@1:round-0 1@2:round-1 1@3:round-2 1@4:round-3";
+        assert_eq!((source.records("orders").await, source.offsets("readers").await), (records.into(), json!([1, 1])));
+    });
+}
+
+#[test]
+fn a_demoted_source_refuses_clients_until_the_demotion_is_undone() {
+    with_sites(1, &[], async |east, west| {
+        set_up(&east, &west).await;
+        west.expect("link demote dr", 1, "because it is mirroring").await;
+        east.expect("link demote dr", 1, "name its topics and groups").await;
+
+        east.ok("link demote dr --topics .* --rebootstrap").await;
+        east.assert_refuses_records("orders").await;
+        assert_ne!(east.run("group seek readers --to end --timeout 2s").await.code, 0);
+        east.expect("link delete dr --delete-mirrors", 1, "this cluster is demoted").await;
+
+        east.expect("link demote dr --undo", 0, "until `ottla schema claim`").await;
+        east.write("orders", 0, "d").await;
+        east.ok("group seek readers --to end").await;
+        assert_mirrored(&east, &west, "orders").await;
+        assert_eq!(west.offsets("readers").await, json!([3, 1]));
+    });
+}
+
+#[test]
+fn a_drill_is_undone_also_by_a_real_failover() {
+    with_sites(3, &[], async |east, west| {
+        set_up(&east, &west).await;
+        west.ok("link drill start dr").await;
+        west.write("orders", 0, "drill").await;
+        west.ok("group seek readers --to end").await;
+        east.write("orders", 0, "d").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@1:b 0@2:drill 1@0:c");
+        west.until_finding("link-not-mirroring", &["ottla link drill stop dr"]).await;
+        west.expect("link promote dr", 1, "it is in a drill").await;
+
+        west.ok("link drill stop dr").await;
+        assert_eq!(west.offsets("readers").await, json!([1, 1]));
+        assert_mirrored(&east, &west, "orders").await;
+
+        west.ok("link drill start dr").await;
+        west.write("orders", 1, "drill").await;
+        west.ok("group seek readers --to end").await;
+        disconnect(&east, &west);
+        west.expect("link failover dr --latest", 0, "Transactions may tear").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@1:b 0@2:d 1@0:c");
+        assert_eq!(west.offsets("readers").await, json!([1, 1]));
+        west.write("orders", 1, "e").await;
+    });
+}
