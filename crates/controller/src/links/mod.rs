@@ -5,6 +5,8 @@ mod demotion;
 mod guards;
 mod lifecycle;
 mod promotion;
+#[cfg(test)]
+mod tests;
 mod updates;
 
 use private_api::admin_messages::{Preview, Response};
