@@ -34,6 +34,7 @@ mod kafka_cleaner;
 mod lost_journal_files;
 mod lost_segment_files;
 mod many_logs;
+mod mirroring;
 mod mutation_testing;
 mod older_journal;
 mod orphan_directories;
