@@ -17,8 +17,8 @@ use crate::requests::IdleTime;
 use crate::sample_writer::MetricsWriter;
 use crate::scrape_filter::Selection;
 use crate::{
-    catch_up, certificates, cluster, partitions, requests, schema_registry, share_groups, storage_metrics,
-    table_metrics, tier_metrics, transactions,
+    catch_up, certificates, cluster, link_metrics, partitions, requests, schema_registry, share_groups,
+    storage_metrics, table_metrics, tier_metrics, transactions,
 };
 
 pub struct BrokerMetrics {
@@ -104,6 +104,7 @@ impl BrokerMetrics {
         if reports_metadata {
             cluster::write_brokers(&mut report, &image).await?;
             partitions::write_metadata(&mut report, &image, &snapshot).await?;
+            link_metrics::write_states(&mut report, &image).await?;
         }
         drop((snapshot, image));
 
@@ -122,6 +123,7 @@ impl BrokerMetrics {
         tier_metrics::write_store(&mut report, &*source.node).await?;
         Box::pin(tier_metrics::write_broker(&mut report, broker, &now, &before)).await?;
         Box::pin(table_metrics::write(&mut report, broker)).await?;
+        Box::pin(link_metrics::write(&mut report, broker, has_session)).await?;
         transactions::write(&mut report, broker).await?;
         schema_registry::write(&mut report, broker).await?;
         report

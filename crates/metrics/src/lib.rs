@@ -9,6 +9,8 @@ mod controller_metrics;
 mod counter_sliding_window;
 mod lag_rows;
 mod lag_totals;
+mod link_definitions;
+mod link_metrics;
 mod metric_definitions;
 mod metric_family;
 mod metric_sources;

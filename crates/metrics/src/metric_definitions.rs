@@ -22,6 +22,7 @@ pub const SECTIONS: &[Section] = &[
     Section { heading: "Schema registry", families: SCHEMA_REGISTRY },
     Section { heading: "Tiered storage and backups", families: crate::tier_definitions::TIER },
     Section { heading: "Iceberg tables", families: crate::table_definitions::TABLES },
+    Section { heading: "Cluster links", families: crate::link_definitions::LINKS },
     Section { heading: "Log engine", families: ENGINE },
     Section { heading: "Process", families: PROCESS },
 ];

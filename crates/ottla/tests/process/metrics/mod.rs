@@ -40,6 +40,8 @@ impl MonitoredBroker {
         arguments.extend(["--override", "ottla.http.listener=127.0.0.1:0"]);
         arguments.extend(["--override", "offsets.topic.num.partitions=3"]);
         arguments.extend(["--override", "group.initial.rebalance.delay.ms=0"]);
+        let link_files = format!("ottla.link.config.dir={}", home.join("links").display());
+        arguments.extend(["--override", &link_files]);
         arguments.extend(more.iter().flat_map(|setting| ["--override", setting]));
         let broker = Broker::start_with(home, &arguments);
         let http = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
@@ -67,6 +69,32 @@ impl MonitoredBroker {
         until("the leader has read its head", || {
             http(self.http, "/metrics?detail=partition").1.contains(r#"_retentionsizeinpercent{topic="exported""#)
         });
+    }
+
+    /// Starts a second broker, mirrors its topic by the link `east`, and returns that broker.
+    fn add_link(&self, home: &TestDir, source_home: &TestDir) -> Broker {
+        let source = MonitoredBroker::start(source_home, &[]).broker;
+        let mut wire = RawClient::connect(source.address);
+        create_topics(&mut wire, &[("mirrored", 1)]);
+        assert_eq!(produce(&mut wire, "mirrored", batch(&[now_ms(); COMMITTED as usize])), ErrorCode::None);
+
+        std::fs::create_dir(home.join("links")).unwrap();
+        std::fs::write(home.join("links/east.properties"), format!("bootstrap.servers={}\n", source.address)).unwrap();
+        self.change_link(home, &["create", "east"]);
+        for series in [r#"ottla_link_topics{link="east",state="mirror"} 1"#, r#"ottla_link_lag_records{link="east"} 0"#]
+        {
+            self.wait_for_series(series);
+        }
+        self.wait_for_series("ottla_link_recovery_point_age_seconds{");
+        source
+    }
+
+    fn change_link(&self, home: &TestDir, arguments: &[&str]) {
+        run(crate::harness::client(home, self.broker.address, &[&["link"], arguments].concat())).with_code(0);
+    }
+
+    fn wait_for_series(&self, series: &str) {
+        until(&format!("the broker exports {series}"), || http(self.http, "/metrics").1.contains(series));
     }
 
     fn scrape(&self, path: &str) -> Scraped {
@@ -152,6 +180,10 @@ fn with_retries(mut ask: impl FnMut() -> i16) {
 }
 
 fn commit(wire: &mut RawClient) {
+    commit_in(wire, &TOPICS);
+}
+
+fn commit_in(wire: &mut RawClient, topics: &[&str]) {
     let coordinator = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
     with_retries(|| wire.ask(&coordinator, 2).unwrap().error_code);
     let partitions = vec![OffsetCommitRequestPartition {
@@ -159,15 +191,15 @@ fn commit(wire: &mut RawClient) {
         committed_leader_epoch: -1,
         ..Default::default()
     }];
-    let topics = TOPICS.map(|topic| OffsetCommitRequestTopic {
-        name: topic.to_owned(),
+    let topics = topics.iter().map(|topic| OffsetCommitRequestTopic {
+        name: (*topic).to_owned(),
         partitions: partitions.clone(),
         ..Default::default()
     });
     let request = OffsetCommitRequest {
         group_id: GROUP.to_owned(),
         generation_id_or_member_epoch: -1,
-        topics: topics.to_vec(),
+        topics: topics.collect(),
         ..Default::default()
     };
     with_retries(|| wire.ask(&request, 8).unwrap().topics[0].partitions[0].error_code);
@@ -244,11 +276,13 @@ fn check(scraped: &Scraped, expected: &str, query: &str) -> Result<(), String> {
 
 #[test]
 fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
-    let home = TestDir::new("own-dashboard");
+    reserve_nodes(2);
+    let (home, source_home) = (TestDir::new("own-dashboard"), TestDir::new("own-dashboard-source"));
     let watched = MonitoredBroker::start_with_certificate(&home);
     let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     watched.add_table(&home);
+    let source = watched.add_link(&home, &source_home);
     let scraped = watched.scrape("/metrics");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/monitoring");
     let dashboard: serde_json::Value =
@@ -272,15 +306,46 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     let alerts = alerts.lines().filter(|line| line.trim_start().starts_with("- alert: ")).count();
     assert_eq!(queries.len() - in_dashboard, alerts, "an alert without a query on one line");
     watched.broker.stop(Signal::TERM);
+    source.stop(Signal::TERM);
+}
+
+#[test]
+fn a_link_has_metrics_only_while_it_exists() {
+    reserve_nodes(2);
+    let (home, source_home) = (TestDir::new("link-metrics"), TestDir::new("link-metrics-source"));
+    let watched = MonitoredBroker::start(&home, &[]);
+    let has_link_metrics = || http(watched.http, "/metrics").1.contains("ottla_link_");
+    let value = |name: &str| watched.scrape("/metrics").families.get(name).map(|family| family.samples[0].value);
+    assert!(!has_link_metrics());
+
+    let source = watched.add_link(&home, &source_home);
+    let Some(Records::InMemory(mirrored)) = batch(&[now_ms(); COMMITTED as usize]) else { unreachable!() };
+    assert_eq!(value("ottla_link_mirrored_bytes_total"), Some(mirrored.len() as f64));
+    watched.wait_for_series(r#"ottla_link_state{link="east",state="mirroring"} 1"#);
+    commit_in(&mut RawClient::connect(source.address), &["mirrored"]);
+    watched.wait_for_series(r#"ottla_link_held_groups{link="east"} 1"#);
+
+    source.stop(Signal::TERM);
+    let age = || value("ottla_link_recovery_point_age_seconds").expect("the link keeps its recovery point");
+    let at_stop = age();
+    until("the recovery point ages without a source", || age() > at_stop + 1.5);
+
+    watched.change_link(&home, &["pause", "east"]);
+    watched.wait_for_series(r#"ottla_link_state{link="east",state="paused"} 1"#);
+    watched.change_link(&home, &["delete", "east", "--delete-mirrors", "--yes"]);
+    until("the metrics of the link are gone", || !has_link_metrics());
+    watched.broker.stop(Signal::TERM);
 }
 
 #[test]
 fn every_metric_is_documented_and_every_documented_one_is_there() {
-    let home = TestDir::new("documented");
+    reserve_nodes(2);
+    let (home, source_home) = (TestDir::new("documented"), TestDir::new("documented-source"));
     let watched = MonitoredBroker::start_with_certificate(&home);
     let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
     watched.add_table(&home);
+    let source = watched.add_link(&home, &source_home);
     let all = "/metrics?dialect=kafka-exporter,kafka-lag-exporter,strimzi&dialect=confluent&detail=partition";
     let series = |scraped: &Scraped| -> BTreeSet<_> {
         scraped.samples().map(|sample| (sample.name.clone(), sample.labels.clone())).collect()
@@ -327,6 +392,7 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
         .filter(|(name, _)| name.starts_with("ottla_"))
         .for_each(|(name, family)| lint(name, family));
     watched.broker.stop(Signal::TERM);
+    source.stop(Signal::TERM);
 }
 
 /// Checks the rules of `promtool check metrics` for metrics with names of our own.
