@@ -236,3 +236,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "New rows of {{ with $labels.topic }}the table of {{ . }}{{ else }}a table on {{ $labels.instance }}{{ end }} are not decoded: their column kafka_error says why"
+      # A link without a coordinator or a recovery point has no age, and is behind too.
+      - alert: OttlaLinkIsBehind
+        expr: max by (cluster_id, link) (ottla_link_state{state="mirroring"} * on (job, instance) group_left (cluster_id) ottla_node_info) unless on (cluster_id, link) ((ottla_link_recovery_point_age_seconds <= 60) * on (job, instance) group_left (cluster_id) ottla_node_info)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The link {{ $labels.link }} has no recovery point from the last minute: `ottla link status {{ $labels.link }}` has the cause"
+      - alert: OttlaMirrorHasStopped
+        expr: max by (cluster_id, link) (ottla_link_topics{state="stopped"} * on (job, instance) group_left (cluster_id) ottla_node_info) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} mirrors of the link {{ $labels.link }} get no records until an operator acts: `ottla link status {{ $labels.link }}` says how"

@@ -246,3 +246,50 @@ tests:
           - { labels: '{alertname="OttlaTableIsBehind"}', value: 1 }
           - { labels: '{alertname="OttlaTableMissedRecords"}', value: 1 }
           - { labels: '{alertname="OttlaTableCannotDecode"}', value: 1 }
+
+  - name: a link is quiet during a short outage, and while it is not meant to mirror
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="current", state="mirroring"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="current"}', values: 2x26 62+60x3 }
+      - { series: 'ottla_link_topics{job="ottla", instance="a1", link="current", state="stopped"}', values: 0x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="paused", state="paused"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="paused"}', values: 0+60x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="promoted", state="promoted"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="promoted"}', values: 0+60x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="demoted", state="demoted"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="demoted"}', values: 0+60x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="drill", state="drill"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="drill"}', values: 0+60x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+
+  - name: each failure of a link has its alert, also without a recovery point and with a new coordinator
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_node_info{job="ottla", instance="a1", cluster_id="a"}', values: 1x30 }
+      - { series: 'ottla_build_info{job="ottla", instance="a2"}', values: 1x30 }
+      - { series: 'ottla_node_info{job="ottla", instance="a2", cluster_id="a"}', values: 1x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="old", state="mirroring"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="old"}', values: 0+60x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="new", state="mirroring"}', values: 1x30 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="moved", state="mirroring"}', values: 1x27 stale }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a1", link="moved"}', values: 0+60x27 stale }
+      - { series: 'ottla_link_state{job="ottla", instance="a2", link="moved", state="mirroring"}', values: _x28 1x2 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a2", link="moved"}', values: _x28 1680+60x2 }
+      - { series: 'ottla_link_state{job="ottla", instance="a1", link="current", state="mirroring"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="a2", link="current"}', values: 2x30 }
+      - { series: 'ottla_node_info{job="ottla", instance="b1", cluster_id="b"}', values: 1x30 }
+      - { series: 'ottla_link_recovery_point_age_seconds{job="ottla", instance="b1", link="old"}', values: 2x30 }
+      - { series: 'ottla_link_topics{job="ottla", instance="a1", link="current", state="stopped"}', values: 2x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="OttlaLinkIsBehind"}', value: 3 }
+          - { labels: '{alertname="OttlaMirrorHasStopped"}', value: 1 }

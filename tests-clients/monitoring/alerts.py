@@ -570,6 +570,35 @@ def the_first_records_of_a_table_cannot_be_decoded(cluster: Cluster) -> Promethe
     return prometheus
 
 
+@provokes("OttlaMirrorHasStopped", "OttlaLinkIsBehind")
+def the_source_of_a_link_replaces_a_topic_and_then_stops(cluster: Cluster) -> Prometheus:
+    source = cluster.another("source")
+    tiered.alone(source)
+    source.start_all(KEYS)
+    for topic in ("kept", "replaced"):
+        source.create_topic(topic, [[1]])
+        source.produce(topic, 10)
+    (cluster.home / "east.properties").write_text(f"bootstrap.servers={source.bootstrap()}\n")
+    prometheus, _ = start_alone(cluster, {"ottla.link.config.dir": cluster.home})
+    succeed(cluster, "link", "create", "east")
+    prometheus.expect_value('ottla_link_topics{state="mirror"}', 2)
+    prometheus.expect_quiet()
+
+    succeed(source, "topic", "delete", "replaced", "--yes")
+    source.create_topic("replaced", [[1]])
+    prometheus.expect_alerts("OttlaMirrorHasStopped")
+    succeed(cluster, "link", "repair", "east", "replaced", "--copy-again", "--yes")
+    prometheus.expect_value('ottla_link_topics{state="mirror"}', 2)
+    # The repair keeps the records of the earlier topic on the disk.
+    prometheus.expect_alerts(may=["OttlaRecordsSetAside"])
+
+    source.stop(1)
+    prometheus.expect_alerts("OttlaLinkIsBehind", may=["OttlaRecordsSetAside"])
+    succeed(cluster, "link", "pause", "east")
+    prometheus.expect_alerts(may=["OttlaRecordsSetAside"])
+    return prometheus
+
+
 if __name__ == "__main__":
     if INSIDE not in os.environ:
         as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
