@@ -6,6 +6,7 @@ mod clients;
 mod configs;
 mod groups;
 mod history;
+mod links;
 mod overview;
 mod records;
 mod restorable;
@@ -27,6 +28,7 @@ pub fn routes() -> Routes {
     clients::routes(&mut api);
     groups::routes(&mut api);
     history::routes(&mut api);
+    links::routes(&mut api);
     overview::routes(&mut api);
     schemas::routes(&mut api);
     tables::routes(&mut api);

@@ -7,6 +7,7 @@ import Checklist from './checklist.js';
 import Clients from './clients.js';
 import Group from './group.js';
 import Groups from './groups.js';
+import Links from './links.js';
 import Overview from './overview.js';
 import Schemas from './schemas.js';
 import Subject, { SchemaScreen } from './subject.js';
@@ -36,6 +37,7 @@ export const SCREENS = new Map([
   ['brokers', { component: Brokers, label: 'Brokers', key: 'b' }],
   ['broker', { component: Broker, parent: 'brokers' }],
   ['bucket', { component: Bucket, label: 'Bucket', key: 'u' }],
+  ['links', { component: Links, label: 'Links', key: 'l' }],
   ['clients', { component: Clients, label: 'Clients', key: 'c' }],
   ['access', { component: Access, label: 'Access', key: 'a' }],
   ['checklist', { component: Checklist, label: 'Checklist', key: 'p' }],
