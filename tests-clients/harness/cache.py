@@ -91,6 +91,14 @@ class Cache:
         """The Java clients that run during a takeover, with that application."""
         return self.compiled("takeover", [HERE / "streams/ClicksByRegion.java", HERE / "takeover/Applications.java"], jars="streams")
 
+    def with_moving_clients(self):
+        """The Java clients that move over a cluster link."""
+        return self.compiled("moving", [HERE / "links/MovingClients.java"], jars="clients")
+
+    def with_account_sums(self):
+        """The application of Kafka Streams that fails over to a standby."""
+        return self.compiled("sums", [HERE / "links/AccountSums.java"], jars="streams")
+
     def with_flink_program(self):
         return self.compiled("flink", [HERE / "engines" / "FlinkExactlyOnce.java"])
 

@@ -1,4 +1,4 @@
-"""The releases of Apache Kafka whose clusters Ottla takes over, and the command that runs their classes."""
+"""The releases of Apache Kafka whose clusters Ottla takes over or links to, and the command that runs their classes."""
 
 import shutil
 import tempfile
@@ -8,7 +8,7 @@ from .broker import Kafka
 from .cache import HERE, Cache, run, runtime
 
 # The name of each release's jars in the cache, and of its file in `java/poms`.
-RELEASES = {"3.9": "broker-3.9.1", "4.0": "broker-4.0.2", "4.1": "broker-4.1.1", "4.4": "broker"}
+RELEASES = {"2.8": "broker-2.8.2", "3.9": "broker-3.9.1", "4.0": "broker-4.0.2", "4.1": "broker-4.1.1", "4.4": "broker"}
 LOGGING = (f"-Dlog4j.configuration={(HERE / 'takeover/log4j.properties').as_uri()}",
            f"-Dlog4j2.configurationFile={HERE / 'takeover/log4j2.properties'}")
 
@@ -17,8 +17,10 @@ def java_of(cache: Cache, release, jvm=Kafka.QUICK_JVM):
     """The beginning of a command that runs a class of this release. The first call fetches the jars."""
     jars = cache.with_jars(RELEASES[release])
     # Log4j 2 would also read the file that is meant for the older library.
-    logging = LOGGING[0] if release == "3.9" else LOGGING[1]
-    return [runtime("java", "openjdk-17-jdk-headless"), *jvm, f"-XX:SharedArchiveFile={class_archive(cache, jars)}", "-Xlog:disable", logging, "-cp", f"{jars}/*"]
+    logging = LOGGING[0] if release in ("2.8", "3.9") else LOGGING[1]
+    # The archive is made by a node in KRaft mode, and Kafka 2.8 runs only with ZooKeeper here.
+    archive = [] if release == "2.8" else [f"-XX:SharedArchiveFile={class_archive(cache, jars)}"]
+    return [runtime("java", "openjdk-17-jdk-headless"), *jvm, *archive, "-Xlog:disable", logging, "-cp", f"{jars}/*"]
 
 
 def class_archive(cache, jars):

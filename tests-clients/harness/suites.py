@@ -18,6 +18,7 @@ from .handover import Handover, HandoverToKafka
 from .kafka_tiering import QUICK_TIERING, plugin_properties
 from .keycloak import KeycloakRecipe
 from .levels import NewLevels, NewLevelsOfFormatted
+from .links import LINK_SUITES
 from .monitoring import MONITORING_SUITES
 from .operations import Guides, KerberosOperations, MountOperations, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
@@ -957,6 +958,7 @@ SUITES += PACKAGE_SUITES
 SUITES += REGISTRY_SUITES
 SUITES += RUNTIME_SUITES
 SUITES += TAKEOVER_SUITES
+SUITES += LINK_SUITES
 SUITES += TIERING_SUITES
 SUITES += TABLE_SUITES
 

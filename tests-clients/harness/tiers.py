@@ -66,6 +66,8 @@ LONG = {
     "takeover-3.9", "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
     "takeover-tiered", "operations-upgrade_bed4e8c6",
+    # These run two clusters, and wait for sessions to time out.
+    "link-migration-2.8", "link-migration-4.4", "link-standby", "link-standby-clients",
 }
 
 
@@ -114,7 +116,7 @@ def problems(suites):
     for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
         yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
     programs = {suite.program() for suite in suites if isinstance(suite, Operations)}
-    for script in sorted(path for folder in ("monitoring", "operations", "registry", "tables", "takeover", "tiering") for path in HERE.glob(f"{folder}/*.py")):
+    for script in sorted(path for folder in ("links", "monitoring", "operations", "registry", "tables", "takeover", "tiering") for path in HERE.glob(f"{folder}/*.py")):
         has_scenarios = re.search(r'^if __name__ == "__main__":$.*^ +(nodes\.)?run\(', script.read_text(), re.MULTILINE | re.DOTALL)
         if has_scenarios and script not in programs:
-            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py, registry.py, tables.py, takeover.py or tiering.py"
+            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py, links.py, registry.py, tables.py, takeover.py or tiering.py"

@@ -399,10 +399,10 @@ pub const LONG: &[Part] = &[
     Part(2, Step("clients/upgrade-bed4e8c6", "the upgrade from bed4e8c6, with a bucket", &[SomeClients(&["operations-upgrade_bed4e8c6"])])),
     Part(2, Step("clients/upgrade", "the upgrade from c9a428c", &[SomeClients(&["operations-upgrade"])])),
     Part(8, Step("clients/containers", "the chart and the Debian package without their runtimes", &[SomeClients(&["containers-", "packages-debian"])])),
-    Part(7, Step("runtimes/docker", "the image under a Docker engine, with Compose and Testcontainers", &[
+    Part(5, Step("runtimes/docker", "the image under a Docker engine, with Compose and Testcontainers", &[
         SomeClients(&["runtimes-docker", "runtimes-testcontainers"]),
     ])),
-    Part(10, Step("runtimes/kubernetes", "the chart on a kubelet", &[SomeClients(&["runtimes-kubernetes"])])),
+    Part(4, Step("runtimes/kubernetes", "the chart on a kubelet", &[SomeClients(&["runtimes-kubernetes"])])),
     Part(7, Step("runtimes/strimzi", "the image in pods like Strimzi's, with a takeover and the way back", &[SomeClients(&["runtimes-strimzi"])])),
     Part(3, Step("runtimes/systemd", "the Debian package under systemd", &[SomeClients(&["runtimes-systemd"])])),
     Part(12, Step("runtimes/arm64", "the portable binary for arm64 under qemu", &[SomeClients(&["packages-arm64"])])),
@@ -422,6 +422,10 @@ pub const LONG: &[Part] = &[
     Part(6, Step("clients/takeover-aged-3.9", "a takeover of a cluster from ZooKeeper", &[SomeClients(&["takeover-aged-3.9"])])),
     Part(6, Step("clients/takeover-aged-4.4", "the same after its upgrade to Kafka 4.4", &[SomeClients(&["takeover-aged-4.4"])])),
     Part(17, Step("clients/takeover-others", "the other suites of takeovers", &[SomeClients(&["takeover-"])])),
+    Part(5, Step("clients/link-migration", "migrations by a cluster link from Kafka 4.4 and 2.8", &[
+        SomeClients(&["link-migration"]),
+    ])),
+    Part(3, Step("clients/link-standby", "a standby's drill, failover and failback", &[SomeClients(&["link-standby"])])),
     Part(25, Step("clients/others", "all other suites of this tier", &[SomeClients(&[""])])),
     Part(10, Step("operations/http", "the long variants of the HTTP API's suites", &[
         FullClients(&["operations-http_guards", "operations-http_schema"]),

@@ -1,0 +1,187 @@
+"""Follows docs/link-standby.md with two clusters of three nodes, under an application of Kafka Streams with exactly-once.
+
+Its input has plain records, and transactions with one record in each partition. After each change of sides, the application's sums
+must be those of the input that the active cluster has.
+"""
+
+import shutil
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations", "takeover")]
+
+from amounts import Amounts
+from guide import Step
+from kafka_nodes import CACHE, eventually
+from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
+from records import PARTITIONS, Log, end_offsets, read_log
+from running_clients import java
+from standby_pair import ASSIGNMENT, StandbyPair
+
+
+class Application:
+    """One instance of `AccountSums.java`."""
+
+    def __init__(self, cluster: Cluster, name: str, bootstrap: str) -> None:
+        self.cluster, self.name, self.bootstrap = cluster, name, bootstrap
+        self.state = cluster.home / f"state-of-{name}"
+        self.process: subprocess.Popen[bytes] | None = None
+        cluster.defer(self.kill, before_kill=True)
+
+    def start(self) -> None:
+        command = java(CACHE.with_account_sums(), "AccountSums")
+        # A JVM that is killed leaves its copy of RocksDB's library behind.
+        command.insert(1, f"-Djava.io.tmpdir={self.cluster.home}")
+        with open(self.cluster.home / f"{self.name}.log", "ab") as log:
+            self.process = subprocess.Popen([*command, self.bootstrap, self.state], stdin=subprocess.PIPE, stdout=log, stderr=log)
+
+    def stop(self) -> None:
+        self.process.stdin.close()
+        expect_equal(self.process.wait(TIMEOUT_SECONDS), 0, f"the exit code of the {self.name}")
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def wait_for_output(self, cluster: Cluster) -> None:
+        """Waits until the application has committed further sums."""
+        def count() -> int:
+            expect(self.process.poll() is None, f"the {self.name} has exited with {self.process.returncode}")
+            return sum(map(len, read_log(cluster, "sums")))
+
+        before = count()
+        wait_until(lambda: count() > before, f"the {self.name} has committed sums")
+
+
+def sums_of_input(log: Log) -> dict[str, tuple[int, int]]:
+    counts, sums = Counter(), Counter()
+    for account, amount in (record.value.split(":") for records in log for record in records):
+        counts[account] += 1
+        sums[account] += int(amount)
+    return {account: (counts[account], sums[account]) for account in counts}
+
+
+def sums_of_output(log: Log) -> dict[str, tuple[int, int]]:
+    """Each count must be one more than the previous one of its account."""
+    totals = {}
+    for record in (record for records in log for record in records):
+        count, total = map(int, record.value.split(":"))
+        expect_equal(count, totals.get(record.key, (0, 0))[0] + 1, f"the count of {record.key} at offset {record.offset} of sums")
+        totals[record.key] = count, total
+    return totals
+
+
+def expect_exact_sums(cluster: Cluster, when: str) -> Log:
+    """Nobody may write input meanwhile. Returns the input."""
+    amounts = read_log(cluster, "amounts")
+    transactions = [[record.key for record in records if record.key.startswith("transaction")] for records in amounts]
+    expect_equal(transactions, transactions[:1] * PARTITIONS, f"the committed transactions of each partition {when}")
+
+    expected = sums_of_input(amounts)
+    eventually(lambda: expect_equal(sums_of_output(read_log(cluster, "sums")), expected, f"the counts and sums {when}"))
+    print(f"# {when}, the sums are those of {sum(map(len, amounts))} amounts", flush=True)
+    return amounts
+
+
+def expect_prefix(earlier: Log, later: Log, what: str) -> None:
+    expect_equal([now[:len(then)] for then, now in zip(earlier, later)], earlier, what)
+
+
+class Scenario:
+    def __init__(self, east: Cluster) -> None:
+        self.pair = StandbyPair(east)
+        self.east, self.west = east, self.pair.west
+        self.application = Application(east, "application", self.pair.name.address)
+        self.amounts = Amounts(east, self.pair.name.address)
+
+    def create(self) -> None:
+        def start_applications(_: Step) -> None:
+            for topic in ("amounts", "sums"):
+                self.east.create_topic(topic, ASSIGNMENT)
+            self.amounts.start()
+            self.application.start()
+            self.application.wait_for_output(self.east)
+
+        self.pair.create(start_applications)
+
+    def drill(self) -> None:
+        def run_test_instance(_: Step) -> None:
+            instance.start()
+            self.amounts.write_one(self.west, "drill")
+            expect_exact_sums(self.west, "in the drill")
+
+        instance = Application(self.east, "test instance", self.west.bootstrap())
+        self.pair.guide.follow("Drill", {"Run test instances": run_test_instance, "Stop the test instances": lambda _: instance.stop()})
+        for topic in ("amounts", "sums"):
+            mirrored = read_log(self.west, topic)
+            expect_prefix(mirrored, read_log(self.east, topic), f"the records of {topic} in the standby after the drill")
+
+    def fail_over(self) -> None:
+        def read_standby(_: Step) -> None:
+            visible.update({topic: read_log(self.west, topic) for topic in ("amounts", "sums")})
+
+        def restart_applications(_: Step) -> None:
+            self.amounts.kill()
+            self.application.kill()
+            shutil.rmtree(self.application.state)
+            self.application.start()
+
+        visible: dict[str, Log] = {}
+        self.application.wait_for_output(self.east)
+        self.wait_for_recovery_point()
+        self.pair.lose_east(lambda: self.application.wait_for_output(self.east))
+        self.pair.fail_over(read_standby, restart_applications)
+
+        survived = expect_exact_sums(self.west, "after the failover")
+        for topic, log in visible.items():
+            expect_prefix(log, read_log(self.west, topic), f"the committed records of {topic} that the standby had served")
+        print(f"# the failover has lost {len(self.amounts.acknowledged - keys_of(survived))} acknowledged writes", flush=True)
+        self.amounts.acknowledged &= keys_of(survived)
+
+    def wait_for_recovery_point(self) -> None:
+        """Waits until committed readers of the standby get all that the source has now, which a failover then must keep."""
+        ends = end_offsets(self.east, "amounts")
+        wait_until(lambda: all(records[-1].offset >= end for records, end in zip(read_log(self.west, "amounts"), ends)),
+                   f"the recovery point has passed {ends}")
+
+    def fail_back(self) -> None:
+        def stop_applications(_: Step) -> None:
+            self.application.stop()
+            self.amounts.stop()
+
+        def start_applications(_: Step) -> None:
+            self.amounts.start()
+            self.application.start()
+
+        self.amounts.start()
+        self.application.wait_for_output(self.west)
+        self.pair.reverse()
+        self.pair.switch_over(stop_applications, start_applications)
+        self.application.wait_for_output(self.east)
+        self.amounts.stop()
+
+        amounts = expect_exact_sums(self.east, "after the failback")
+        expect_equal(self.amounts.acknowledged - keys_of(amounts), set(), "the acknowledged writes that the failback has lost")
+        for topic in ("amounts", "sums"):
+            active = read_log(self.east, topic)
+            eventually(lambda it=topic, log=active: expect_equal(read_log(self.west, it), log, f"the records of {it} in the new standby"))
+        self.pair.guide.run("ottla link verify dr --deep -b west-1:9092")
+
+
+def keys_of(log: Log) -> set[str]:
+    return {record.key for records in log for record in records}
+
+
+def the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback(east: Cluster) -> None:
+    scenario = Scenario(east)
+    scenario.create()
+    scenario.drill()
+    scenario.fail_over()
+    scenario.fail_back()
+
+
+if __name__ == "__main__":
+    run(the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback, all_need=["plain"])
