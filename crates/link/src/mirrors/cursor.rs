@@ -148,6 +148,10 @@ impl Cursor {
         }
 
         self.note_idle_until(responded_ms);
+        if self.end == Offset::ZERO {
+            // An empty mirror has no value whose tombstone it could have missed, however long it has waited.
+            self.mirror.note_caught_up(context.wall_ms());
+        }
         self.source_end = Some(Offset(data.high_watermark));
         self.mirror.progress.lock().source_log_start = Offset(data.log_start_offset);
 
