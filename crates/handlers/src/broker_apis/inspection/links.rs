@@ -2,7 +2,6 @@
 use broker_services::link_queries::Visibility;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
-use metadata::Operation;
 use private_api::links::{
     CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, PlanPromotion, ReadLinkOffsets,
     ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, SkipMirrorGap, StepRecoveryPoint, TakeRecoveryPoint,
@@ -38,7 +37,7 @@ pub(super) async fn respond(call: &Call, request: &Request) -> Result<Option<Vec
             call.check_as(ApiKey::DescribeLogDirs, On::Cluster).map_err(needs("Describe on the cluster"))?;
         }
         TakeRecoveryPoint::NAME => {
-            call.check_to(Operation::DescribeConfigs, On::Cluster).map_err(needs("DescribeConfigs on the cluster"))?;
+            call.check_as(ApiKey::DescribeConfigs, On::Cluster).map_err(needs("DescribeConfigs on the cluster"))?;
         }
         _ => return Ok(None),
     }
