@@ -90,6 +90,7 @@ impl Switchover {
                 crate::counted(lag, "record")
             ))?;
         }
+        dialog.warn(status.problems.iter().cloned());
         if !dialog.approve(&format!("switch the link {name} over"), true).await? {
             return Ok(false);
         }
