@@ -2,6 +2,7 @@
 //! those that were decided, read their groups and then their partitions, and let the commits go on. So every transaction
 //! has all of its commit markers below the point, or none.
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::channels::broker_channel::Purpose;
@@ -121,7 +122,11 @@ fn merge(
             }
         }
         for (id, partitions) in reading.partitions {
-            let Some(topic) = id.parse().ok().and_then(|id| image.topics.by_id(id)) else { continue };
+            // A point without a topic or a partition would tear their transactions.
+            let has_all =
+                |topic: &&Arc<Topic>| partitions.iter().all(|(index, ..)| topic.partitions.find(*index).is_some());
+            let topic = id.parse().ok().and_then(|id| image.topics.by_id(id)).filter(has_all);
+            let topic = topic.ok_or("its brokers disagree about its topics")?;
             let Some(described) = topics.get_mut(&*topic.name) else { continue };
             for (index, _, ends) in partitions.into_iter().filter(|(index, epoch, _)| is_current(topic, *index, *epoch))
             {
@@ -172,6 +177,7 @@ struct BegunPoint {
     /// The transaction coordinators and their epochs when the hold had taken effect.
     held: Vec<(i32, i32)>,
     reading: BrokerReading,
+    has_read_ends: bool,
 }
 
 impl PointSteps {
@@ -196,15 +202,16 @@ impl PointSteps {
                     let led: Vec<_> = replica.iter().filter_map(|it| read_ends(it)).collect();
                     point.reading.partitions.extend(replica.first().map(|it| (it.topic_id().to_string(), led)));
                 }
-                point
+                BegunPoint { has_read_ends: true, ..point }
             }
             PointStep::ReleaseCommits => {
                 let (hold, epochs) = (broker.transactions.commit_hold(), broker.transactions.epochs());
                 let has_lasted = hold.is_holding(id, context.now());
                 planted!(TakePointWithoutHold => let has_lasted = true);
-                hold.release(id, context.now());
+                let point = begun();
+                hold.release(id, point.as_ref().is_ok_and(|point| point.has_read_ends), context.now());
 
-                let BegunPoint { held, reading, .. } = begun()?;
+                let BegunPoint { held, reading, .. } = point?;
                 let held = held.into_iter().filter(|it| has_lasted && epochs.contains(it));
                 return Ok(BrokerReading { held_coordinators: held.map(|(index, _)| index).collect(), ..reading });
             }
@@ -226,7 +233,7 @@ async fn begin(context: &Context, id: u64, wanted: &TakeRecoveryPoint) -> Result
     let groups = Selection::of(&wanted.groups);
 
     let held = if wanted.is_atomic { hold_commits(context, id, &selection).await? } else { Vec::new() };
-    Ok(BegunPoint { id, topics, groups, held, reading: BrokerReading::default() })
+    Ok(BegunPoint { id, topics, groups, held, reading: BrokerReading::default(), has_read_ends: false })
 }
 
 /// Returns the coordinators with their epochs, once none has a decided commit that lacks markers in these topics.

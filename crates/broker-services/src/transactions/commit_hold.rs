@@ -61,13 +61,15 @@ impl CommitHold {
         state.passing == 0 && state.hold.is_some_and(|hold| hold.id == id && now < hold.ends_at)
     }
 
-    pub fn release(&self, id: u64, now: Instant) {
+    /// `is_complete` says that all brokers have held their commits. Only then does its duration show what a hold needs.
+    pub fn release(&self, id: u64, is_complete: bool, now: Instant) {
         let mut state = self.state.lock();
         let Some(hold) = state.hold.take_if(|hold| hold.id == id) else { return };
 
         let lasted = now.min(hold.ends_at).since(hold.began_at);
         state.next_hold_at = Some(hold.began_at + lasted * SPACING);
-        state.next_limit = lasted * 2;
+        let limit = hold.ends_at.since(hold.began_at);
+        state.next_limit = if is_complete { lasted * 2 } else { limit.max(lasted * 2) };
         drop(state);
         self.released.notify_waiters();
     }
@@ -114,7 +116,7 @@ mod tests {
         assert_eq!(hold.begin(1, at(0)), Some(at(100)));
         assert!(hold.is_holding(1, at(20)) && !hold.is_holding(2, at(20)));
 
-        hold.release(1, at(20));
+        hold.release(1, true, at(20));
         assert!(!hold.is_holding(1, at(21)));
         assert_eq!(hold.begin(2, at(199)), None);
         assert_eq!(hold.begin(2, at(200)), Some(at(300)));
@@ -127,8 +129,12 @@ mod tests {
         assert_eq!(limits, [100, 200, 400, 800, 800].map(Duration::from_millis));
         assert!(!hold.is_holding(4, at(40_800)));
 
+        // Another broker has refused this one.
         hold.begin(5, at(50_000));
-        hold.release(5, at(50_010));
-        assert_eq!(hold.begin(6, at(60_000)), Some(at(60_100)));
+        hold.release(5, false, at(50_002));
+        assert_eq!(hold.begin(6, at(60_000)), Some(at(60_800)));
+
+        hold.release(6, true, at(60_010));
+        assert_eq!(hold.begin(7, at(70_000)), Some(at(70_100)));
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn show_cost(status: &LinkStatus, keeps_latest: bool, dialog: &mut Ch
     let outside = some_names(topics_outside_point(status).map(|topic| topic.name.as_str()));
     if status.is_measured && !outside.is_empty() {
         dialog
-            .warn([format!("These topics are outside of the recovery point, and may lack older records: {outside}.")]);
+            .warn([format!("These topics are outside of the recovery point, and may lack output for which the groups have offsets: {outside}.")]);
     }
 
     let tearing = "all mirrored records are kept. Transactions may tear, and may be ahead of the groups' offsets.";

@@ -30,7 +30,6 @@ struct Round {
     stored: Arc<StoredPoint>,
     latest: Option<Arc<Point>>,
     previous: Option<Arc<Point>>,
-    earlier_reports: Arc<Reports>,
     reports: Arc<Reports>,
     is_atomic: bool,
 }
@@ -76,28 +75,14 @@ impl Coordinator {
 
     /// Returns whether something waits for the mirrors.
     async fn run_round(&self, store: &mut Store) -> Result<bool, String> {
-        let (stored, latest, previous, earlier_reports) = {
+        let (stored, latest, previous) = {
             let state = self.state.lock();
-            (
-                state.stored.clone().unwrap_or_default(),
-                state.latest.clone(),
-                state.previous.clone(),
-                state.reports.clone(),
-            )
+            (state.stored.clone().unwrap_or_default(), state.latest.clone(), state.previous.clone())
         };
         let image = self.context().image();
         let topics = self.topics(&image);
         let reports = self.read_mirrors(&image, &topics).await;
-        let round = Round {
-            image,
-            topics,
-            stored,
-            latest,
-            previous,
-            earlier_reports,
-            reports,
-            is_atomic: self.link.is_atomic(),
-        };
+        let round = Round { image, topics, stored, latest, previous, reports, is_atomic: self.link.is_atomic() };
 
         // A refused update is planned again from the next image.
         let updates: Vec<_> =
@@ -143,7 +128,7 @@ impl Coordinator {
             if !is_known(pending) {
                 return true;
             }
-            let verdict = round.check_usable(pending, latest).map(|()| round.check_reached(&pending.point));
+            let verdict = round.check_usable(&pending.point, latest).map(|()| round.check_reached(&pending.point));
             match verdict {
                 Ok(Ok(())) => drop(pending.reached_at.get_or_insert(now)),
                 Ok(Err(ref reason)) | Err(ref reason) => {
@@ -285,22 +270,22 @@ impl Round {
     }
 
     /// Fails if the mirrors can never have exactly the records of this point.
-    fn check_usable(&self, pending: &PendingPoint, latest: &Point) -> Result<(), String> {
-        for (name, index, source) in self.partitions_inside(&pending.point) {
+    fn check_usable(&self, point: &Point, latest: &Point) -> Result<(), String> {
+        for (name, index, source) in self.partitions_inside(point) {
             let source = source.ok_or_else(|| format!("{name}-{index} has no leader at the source"))?;
             let stored = self.stored.topic(name, &self.topics[name].1).and_then(|topic| topic.partitions.get(&index));
             if stored.is_some_and(|stored| stored.high_watermark > source.high_watermark) {
                 return Err(format!("{name}-{index} is shorter at the source than it was"));
             }
 
-            let Some(now) = latest.partition(name, index) else { continue };
-            if now.compacted_end.is_some_and(|end| end > source.high_watermark) {
-                return Err(format!("the source compacts {name}-{index} before the mirror has caught up"));
-            }
-            let mirrored_end =
-                self.earlier_reports.get(name).and_then(|it| it.get(&index)).map_or(i64::MAX, |it| it.log_end);
-            if pending.reached_at.is_none() && now.log_start > source.log_start.max(mirrored_end) {
+            if self.ends(name, index).and_then(|ends| ends.skipped_end).is_some_and(|end| end > source.log_start) {
                 return Err(format!("the source deletes records of {name}-{index} before they are mirrored"));
+            }
+
+            // A failover aborts the transactions that are open at the point, so their values must have replaced none.
+            let compacted_end = latest.partition(name, index).and_then(|now| now.compacted_end);
+            if compacted_end.is_some_and(|end| end > source.last_stable_offset) {
+                return Err(format!("the source compacts {name}-{index} before the mirror has caught up"));
             }
         }
         Ok(())
@@ -333,6 +318,9 @@ impl Round {
     /// The stored point after this one. A topic outside of it keeps what it had, until it is copied again.
     fn advanced(&self, point: &Point, inside: &BTreeSet<String>) -> StoredPoint {
         let topic_of = |(name, (_, linked)): (&String, &(Arc<metadata::Topic>, LinkedTopic))| {
+            if self.stored.has(name, linked) && !point.reading.topics.contains_key(name) {
+                return Some((name.clone(), self.whole_mirror(name, linked)));
+            }
             if !inside.contains(name) {
                 return Some((name.clone(), self.stored.topic(name, linked)?.clone()));
             }
@@ -353,6 +341,19 @@ impl Round {
 
         let topics = self.topics.iter().filter_map(topic_of).collect_map();
         StoredPoint { taken_ms: Some(point.taken_ms), drill_id: self.stored.drill_id, topics }
+    }
+
+    /// The source has deleted the topic before this point, so all commits in its mirror lie before the point too.
+    fn whole_mirror(&self, name: &str, linked: &LinkedTopic) -> StoredTopic {
+        let mut partitions = self.stored.topic(name, linked).map(|it| it.partitions.clone()).unwrap_or_default();
+        for (index, ends) in self.reports.get(name).into_iter().flatten() {
+            let high_watermark = ends.high_watermark;
+            let last_stable_offset = ends.first_unstable_offset.unwrap_or(high_watermark).min(high_watermark);
+            if partitions.get(index).is_none_or(|known| known.high_watermark < high_watermark) {
+                partitions.insert(*index, StoredPartition { log_start: 0, last_stable_offset, high_watermark });
+            }
+        }
+        StoredTopic { copy_id: linked.copy_id, partitions }
     }
 
     /// The offsets that a group is to have. Outside of the point, none lies beyond the records that were mirrored.

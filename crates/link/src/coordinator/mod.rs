@@ -77,6 +77,10 @@ struct State {
     obstacle: Option<String>,
     /// Since when some mirror has been waiting.
     waiting_since: Option<Instant>,
+    /// Since when some topic has been outside of the point for a repair or a reversal.
+    copying_again_since: Option<Instant>,
+    /// The time for which queries have waited for a new point in vain.
+    unanswered: Option<std::ops::Range<Instant>>,
     /// The recent sums of the lag, the oldest first.
     lags: VecDeque<(Instant, u64)>,
 }
@@ -187,16 +191,22 @@ impl Coordinator {
             return Err(format!("it is paused; run `ottla link resume {}`", self.name()));
         }
 
-        let asked_at = self.context().now();
+        // A point may take longer than a query waits, so the next query of the same command goes on waiting for it.
+        let called_at = self.context().now();
+        let unanswered = self.state.lock().unanswered.take();
+        let unanswered = unanswered.filter(|waited| called_at.since(waited.end) < FRESH_POINT_WAIT);
+        let asked_at = unanswered.map_or(called_at, |waited| waited.start);
+
         loop {
             self.reading_wanted.notify_one();
             self.context().sleep_unless(self.point_committed.notified(), FRESH_POINT_RETRY).await;
 
-            let state = self.state.lock();
+            let (mut state, now) = (self.state.lock(), self.context().now());
             if let Some(fresh) = state.committed.clone().filter(|it| it.point.began_at >= asked_at) {
                 return Ok(fresh);
             }
-            if self.context().now().since(asked_at) >= FRESH_POINT_WAIT {
+            if now.since(called_at) >= FRESH_POINT_WAIT {
+                state.unanswered = Some(asked_at..now);
                 return Err(state.stall());
             }
         }

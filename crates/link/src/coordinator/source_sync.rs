@@ -18,12 +18,18 @@ use super::{Coordinator, LinkedTopics, store, version_of};
 use crate::context::some_of;
 use crate::source::catalog::{self, Configs};
 use crate::source::is_replaced;
+use crate::task::concurrently;
 
 /// How often configs and ACLs are compared, and what was left out is tried again.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// The source's leader epoch is stored again when it has risen this far. A promotion leaves room for much more.
 const EPOCH_STEP: i32 = 1_000;
+/// How many missing groups are looked for after one reading.
+const LOST_GROUPS_MAX: usize = 100;
+/// A topic that appears with more records than this, within `NEW_WITHIN` of a reading without it, is an old one.
+const NEW_RECORDS_MAX: i64 = 1_000_000;
+const NEW_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct SourceSync {
@@ -115,7 +121,7 @@ impl SourceSync {
         for name in to_describe {
             match configs.remove(name).ok_or_else(|| format!("it does not describe the topic {name}"))? {
                 Ok(configs) => {
-                    let is_new = has_listed && !self.omissions.topics.contains_key(name);
+                    let is_new = has_listed && may_be_new(coordinator, name, &reading.topics[name]);
                     let update =
                         topic_update(coordinator, &image, &topics, (name, &reading.topics[name]), configs, is_new);
                     updates.extend(update.map(|update| (name, update)));
@@ -150,11 +156,17 @@ impl SourceSync {
         let topics = coordinator.topics(&image);
         let known = image.operations.groups_of_link(coordinator.name()).map(|(id, it)| (id, it.state)).collect_map();
 
-        let mut changes: Vec<(String, GroupState)> = Vec::new();
-        for (id, state) in known.iter().filter(|(_, state)| state.is_held()) {
-            let wanted = if reading.groups.contains_key(*id) { GroupState::Held } else { GroupState::Expiring };
-            changes.extend((wanted != *state).then(|| (id.to_string(), wanted)));
-        }
+        let is_listed = |id: &str| reading.groups.contains_key(id);
+        let returned = known.iter().filter(|(id, state)| **state == GroupState::Expiring && is_listed(id));
+        let mut changes: Vec<(String, GroupState)> =
+            returned.map(|(id, _)| (id.to_string(), GroupState::Held)).collect();
+
+        // A listing also lacks the groups that have no coordinator for now, and those that the link may not describe.
+        let missing = known.iter().filter(|(id, state)| **state == GroupState::Held && !is_listed(id));
+        let missing: Vec<String> = missing.map(|(id, _)| id.to_string()).take(LOST_GROUPS_MAX).collect();
+        let confirmations = concurrently(missing.iter().map(|id| coordinator.source.check_group_is_gone(id)));
+        confirmations.await.into_iter().collect::<Result<(), String>>()?;
+        changes.extend(missing.into_iter().map(|id| (id, GroupState::Expiring)));
 
         let omitted = &mut self.omissions.groups;
         omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
@@ -205,6 +217,16 @@ pub(crate) fn obstacle_to_mirror(image: &Image, name: &str, found: &SourceTopic)
         }
         () => None,
     }
+}
+
+/// A topic may also appear because the link has got a permission, or a local topic of its name was deleted. The recovery
+/// point must not wait for the first copy of such a one.
+fn may_be_new(coordinator: &Coordinator, name: &str, found: &SourceTopic) -> bool {
+    let Some(earlier) = coordinator.state.lock().latest.clone() else { return true };
+    let is_recent = coordinator.context().now().since(earlier.began_at) < NEW_WITHIN;
+    let records = partitions_of(found).fold(0, |sum: i64, (_, it)| sum.saturating_add(it.high_watermark));
+    let is_old = earlier.reading.topics.contains_key(name) || is_recent && records > NEW_RECORDS_MAX;
+    !is_old
 }
 
 fn stop_replaced(name: &str, linked: &LinkedTopic) -> LinkUpdate {

@@ -110,6 +110,9 @@ impl Coordinator {
         let is_waiting = waiting(&state, topics).next().is_some();
         state.waiting_since = is_waiting.then(|| state.waiting_since.unwrap_or(now));
 
+        let is_copying_again = copying_again(topics).next().is_some();
+        state.copying_again_since = is_copying_again.then(|| state.copying_again_since.unwrap_or(now));
+
         let is_due = state.lags.back().is_none_or(|(at, _)| now.since(*at) >= Duration::from_secs(1));
         if let Some(latest) = state.latest.clone().filter(|_| is_due) {
             let lag = topics.iter().filter_map(|(name, (_, linked))| lag_of(&latest, reports, name, linked)).sum();
@@ -206,6 +209,14 @@ impl Coordinator {
             );
             notices.push(Notice::new(Code::LinkBehind, text));
         }
+
+        let copied = some_of(copying_again(topics));
+        if !copied.is_empty() && state.copying_again_since.is_some_and(|since| now.since(since) >= HEALTH_GRACE) {
+            let text = format!(
+                "the link {name} is copying {copied} again, so a failover would lack records that its groups have made"
+            );
+            notices.push(Notice::new(Code::LinkBehind, text));
+        }
         notices.extend(Code::LinkIncomplete.notices(state.omissions.sentences(name)));
     }
 
@@ -248,6 +259,12 @@ fn waiting<'a>(state: &'a State, topics: &'a LinkedTopics) -> impl Iterator<Item
             _ => None,
         })
     })
+}
+
+/// A first copy has the version of its creation.
+fn copying_again(topics: &LinkedTopics) -> impl Iterator<Item = &String> {
+    let is_repeated = |linked: &LinkedTopic| linked.state == TopicState::Copying && linked.version != linked.copy_id;
+    topics.iter().filter(move |(_, (_, linked))| is_repeated(linked)).map(|(name, _)| name)
 }
 
 fn lag_of(latest: &Point, reports: &Reports, name: &str, linked: &LinkedTopic) -> Option<u64> {

@@ -22,7 +22,7 @@ use crate::context::Context;
 
 /// A mirror waits while its followers lack more than this.
 const UNREPLICATED_BYTES_MAX: u64 = 16 << 20;
-/// A compacted source that sends no batch for this long, although its end is higher, has none.
+/// A compacted source that sends no batch for this long, although its end is higher, may have none.
 const GAP_AFTER: Duration = Duration::from_secs(2);
 /// A mirror may always be this far behind a compacted source, or a topic with a tiny `delete.retention.ms` could never
 /// be copied.
@@ -116,9 +116,14 @@ impl Cursor {
     }
 
     /// An empty response never means the end of a log that is not compacted, since its records may be in a bucket.
-    pub fn judge_starvation(&mut self, now: Instant) {
-        let is_gap = self.starved_since.take_if(|since| now.since(*since) >= GAP_AFTER).is_some();
-        if let Some(source_end) = self.source_end.filter(|_| is_gap) {
+    pub fn may_be_in_gap(&self, now: Instant) -> bool {
+        self.starved_since.is_some_and(|since| now.since(since) >= GAP_AFTER)
+    }
+
+    /// `is_empty` says that a request for this partition alone has got no batch and no error.
+    pub fn note_probe(&mut self, is_empty: bool, now: Instant) {
+        self.starved_since = (!is_empty).then_some(now);
+        if let Some(source_end) = self.source_end.filter(|_| is_empty) {
             self.position = Position::Following;
             self.mirror.set_standing(if source_end > self.end {
                 Standing::EndsInGap(source_end.0)
@@ -235,6 +240,8 @@ impl Cursor {
             tracing::info!(partition = %replica.name(), from = self.end.0, to = start.0, "a mirror skips offsets that its source has deleted");
         }
 
+        self.mirror.progress.lock().skipped_end = Some(start);
+
         // The markers of the open transactions may be among the skipped offsets. Their records are deleted either way.
         let now = Timestamp(context.wall_ms());
         let mut markers = Vec::new();
@@ -301,6 +308,9 @@ impl Cursor {
                 && self.end > Offset::ZERO
                 && (batch.base_offset() > expected || mark_of(&batch).is_compacted())
             {
+                if rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
+                    return Err(Setback::Wait("its link's coordinator has not told the recovery point".to_owned()));
+                }
                 let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort markers";
                 return Err(self.stop(text, true));
             }

@@ -1,45 +1,33 @@
-//! Fetches mirrors from one broker of the source as a `read_uncommitted` consumer, in one fetch session. A partition with
-//! an error leaves the session for a while, so that it delays no other.
-use std::collections::{BTreeMap, BTreeSet};
+//! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::{Address, CallError, Connection};
-use env::Instant;
 use env::collections::Collect;
 use env::sync::Mutex;
-use private_api::links::Standing;
-use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
+use private_api::links::Extent;
 use protocol::fetch_response::FetchResponse;
 use protocol::metadata_request::MetadataRequest;
 use protocol::{ApiKey, Uuid};
-use replication::FetchSessionHandler;
 use tokio::sync::Notify;
 
 use super::Mirrors;
-use super::cursor::{Cursor, Setback};
-use super::mirror::Mirror;
+use super::cursor::Setback;
+use super::session::{BACK_PRESSURE_POLL, BACKOFF_MAX, BACKOFF_MIN, Entry, Key, Partitions, Target};
+use crate::batch_reads;
 use crate::context::{Context, check_code};
 use crate::source::REQUEST_TIMEOUT;
 use crate::source::offsets::{self, Bound, SourcePosition};
-use crate::task::concurrently;
 
 /// Kafka 2.4 has version 11.
 const VERSION_MIN: i16 = 11;
 /// The first version that names a topic by its id.
 const IDS_SINCE: i16 = 13;
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// A round trip of 80 ms with this much reaches 100 MiB/s.
-const PARTITION_BYTES_MAX: usize = 8 << 20;
 const RESPONSE_BYTES: std::ops::RangeInclusive<usize> = (1 << 20)..=(32 << 20);
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// How soon a mirror that waits for its followers is looked at again.
-const BACK_PRESSURE_POLL: Duration = Duration::from_millis(10);
-/// How many last batches are read from the disk at a time.
-const OPENED_MAX: usize = 64;
+const HALVINGS_MAX: u32 = 8;
 /// The longest throttle time of the source that is obeyed.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
@@ -50,37 +38,6 @@ pub(super) struct Fetcher {
     /// The targets that the router has assigned, until the fetcher takes them.
     assigned: Mutex<Option<Vec<Target>>>,
     reassigned: Notify,
-}
-
-#[derive(Clone)]
-pub(super) struct Target {
-    pub mirror: Arc<Mirror>,
-    pub topic_id: Uuid,
-    pub leader_epoch: i32,
-}
-
-type Key = (Arc<str>, i32);
-
-/// The partitions of a fetcher, and what the source knows of them.
-#[derive(Default)]
-struct Partitions {
-    entries: BTreeMap<Key, Entry>,
-    names: BTreeMap<Uuid, Arc<str>>,
-    session: FetchSessionHandler,
-    /// The partitions that the next request must list, or remove from the session.
-    changed: BTreeSet<Key>,
-    delayed: BTreeMap<Key, Instant>,
-    /// The partitions for which the source has a higher end, and has sent no batch.
-    starved: BTreeSet<Key>,
-    /// When the last request was sent that has got a response.
-    responded_ms: i64,
-}
-
-struct Entry {
-    target: Target,
-    /// It is `None` until the mirror's last batch is read, and again after every error.
-    cursor: Option<Cursor>,
-    backoff: Duration,
 }
 
 impl Fetcher {
@@ -150,6 +107,7 @@ impl Fetcher {
             let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64).min(THROTTLE_MAX);
             let in_doubt = self.receive(partitions, response, sent_ms).await;
             self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
+            self.probe_starved(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
                 context.sleep(throttle).await;
             }
@@ -189,12 +147,14 @@ impl Fetcher {
             partitions.disconnected(&reason, context.now() + BACKOFF_MIN);
             return Vec::new();
         }
-        // A throttled response is empty, and says nothing about the partitions of its request.
+        partitions.session.answered(response.session_id);
+
+        // A throttled response is empty. Kafka before 2.6 throttles one that exceeds the quota's window every time.
         if response.throttle_time_ms > 0 && response.responses.is_empty() {
-            partitions.session.forget();
+            partitions.halvings = (partitions.halvings + 1).min(HALVINGS_MAX);
             return Vec::new();
         }
-        partitions.session.answered(response.session_id);
+        partitions.halvings = partitions.halvings.saturating_sub(1);
 
         let mut in_doubt = Vec::new();
         let mut received_bytes = 0;
@@ -231,7 +191,6 @@ impl Fetcher {
         self.mirrors.mirrored_bytes.fetch_add(received_bytes, Ordering::Relaxed);
         self.mirrors.rate.lock().record(received_bytes, context.now());
         partitions.responded_ms = sent_ms;
-        partitions.judge_starved(context.now());
         in_doubt
     }
 
@@ -269,6 +228,23 @@ impl Fetcher {
         Ok(())
     }
 
+    /// A partition also gets nothing while others fill the responses, so only a request for it alone shows a gap.
+    async fn probe_starved(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
+        for key in std::mem::take(&mut partitions.starved) {
+            let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
+            let (from, now) = (cursor.fetch_offset(), self.context().now());
+
+            if cursor.may_be_in_gap(now) {
+                let position = SourcePosition { topic: &key.0, index: key.1, leader_epoch: target.leader_epoch };
+                let read = batch_reads::fetch(connection, position, from.0, Extent::OneBatch, Duration::ZERO).await?;
+                cursor.note_probe(read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty())), now);
+            }
+            partitions.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
+            partitions.starved.extend(cursor.is_starved().then_some(key));
+        }
+        Ok(())
+    }
+
     fn set_back(&self, partitions: &mut Partitions, key: Key, setback: Setback) {
         if matches!(setback, Setback::StaleMetadata(_)) {
             self.mirrors.reroute.notify_one();
@@ -280,142 +256,5 @@ impl Fetcher {
 impl Drop for Fetcher {
     fn drop(&mut self) {
         self.context().fetchers.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-impl Partitions {
-    /// A session cannot follow a change of topic ids, and such changes are rare, so any removal begins a new session.
-    fn reassign(&mut self, targets: Vec<Target>, now: Instant) {
-        let mut known = std::mem::take(&mut self.entries);
-        self.names.clear();
-        for target in targets {
-            let key = (target.mirror.rules.name.clone(), target.mirror.index());
-            self.names.insert(target.topic_id, key.0.clone());
-
-            let is_same = |entry: &Entry| {
-                let Target { mirror, topic_id, leader_epoch } = &entry.target;
-                Arc::ptr_eq(mirror, &target.mirror)
-                    && (*topic_id, *leader_epoch) == (target.topic_id, target.leader_epoch)
-            };
-            let entry = match known.get(&key).is_some_and(is_same) {
-                true => known.remove(&key).expect("it was just found"),
-                false => {
-                    self.delayed.insert(key.clone(), now);
-                    Entry { target, cursor: None, backoff: BACKOFF_MIN }
-                }
-            };
-            self.entries.insert(key, entry);
-        }
-
-        if !known.is_empty() {
-            self.session.forget();
-            self.delayed.retain(|key, _| self.entries.contains_key(key));
-        }
-    }
-
-    /// Each mirror is compared with the source again, whose log may have changed unseen.
-    fn disconnected(&mut self, reason: &str, retry_at: Instant) {
-        self.session.forget();
-        for (key, entry) in &mut self.entries {
-            entry.target.mirror.set_standing(Standing::Waiting(reason.to_owned()));
-            entry.cursor.take().into_iter().for_each(|cursor| cursor.close(self.responded_ms));
-            self.delayed.insert(key.clone(), retry_at);
-        }
-    }
-
-    fn set_back(&mut self, key: Key, setback: Setback, now: Instant) {
-        let entry = self.entries.get_mut(&key).expect("only its own partitions are set back");
-        entry.cursor.take().into_iter().for_each(|cursor| cursor.close(self.responded_ms));
-        entry.target.mirror.set_standing(match setback {
-            Setback::InDoubt | Setback::Retry => Standing::Unchecked,
-            Setback::StaleMetadata(reason) | Setback::Wait(reason) => Standing::Waiting(reason),
-            Setback::Stop(reason) => Standing::Stopped(reason),
-        });
-
-        self.delayed.insert(key.clone(), now + entry.backoff);
-        self.changed.insert(key);
-        entry.backoff = (entry.backoff * 2).min(BACKOFF_MAX);
-    }
-
-    async fn resume_delayed(&mut self, context: &Context) {
-        let now = context.now();
-        let due: Vec<Key> = self.delayed.iter().filter(|(_, at)| **at <= now).map(|(key, _)| key.clone()).collect();
-
-        for due in due.chunks(OPENED_MAX) {
-            let closed: Vec<&Key> = due.iter().filter(|key| self.entries[*key].cursor.is_none()).collect();
-            let open = |key: &&Key| Cursor::open(context, self.entries[*key].target.mirror.clone());
-            let opened = concurrently(closed.iter().map(open)).await;
-            for (key, opened) in closed.into_iter().zip(opened) {
-                match opened {
-                    Ok(cursor) => self.entries.get_mut(key).expect("it was just opened").cursor = Some(cursor),
-                    Err(setback) => self.set_back(key.clone(), setback, now),
-                }
-            }
-
-            for key in due {
-                match self.entries[key].cursor.as_ref().map(Cursor::must_wait) {
-                    Some(true) => drop(self.delayed.insert(key.clone(), now + BACK_PRESSURE_POLL)),
-                    Some(false) => self.changed.extend(self.delayed.remove_entry(key).map(|(key, _)| key)),
-                    None => {}
-                }
-            }
-        }
-    }
-
-    fn judge_starved(&mut self, now: Instant) {
-        for key in std::mem::take(&mut self.starved) {
-            let Some(cursor) = self.entries.get_mut(&key).and_then(|entry| entry.cursor.as_mut()) else { continue };
-            let from = cursor.fetch_offset();
-            cursor.judge_starvation(now);
-
-            self.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
-            self.starved.extend(cursor.is_starved().then_some(key));
-        }
-    }
-
-    fn request(&mut self, wait: Duration, bytes_max: usize) -> FetchRequest {
-        let mut request = FetchRequest {
-            max_wait_ms: wait.as_millis() as i32,
-            min_bytes: 1,
-            max_bytes: bytes_max as i32,
-            ..Default::default()
-        };
-        self.session.stamp(&mut request);
-
-        let changed = std::mem::take(&mut self.changed);
-        let listed: Vec<&Key> =
-            if self.session.is_full() { self.entries.keys().collect() } else { changed.iter().collect() };
-        for of_topic in listed.chunk_by(|one, other| one.0 == other.0) {
-            let mut fetched = FetchTopic { topic: of_topic[0].0.to_string(), ..Default::default() };
-            let mut forgotten = ForgottenTopic { topic: fetched.topic.clone(), ..Default::default() };
-            for (key, entry) in of_topic.iter().filter_map(|key| self.entries.get_key_value(*key)) {
-                (fetched.topic_id, forgotten.topic_id) = (entry.target.topic_id, entry.target.topic_id);
-                match entry.cursor.as_ref().filter(|_| !self.delayed.contains_key(key)) {
-                    Some(cursor) => fetched.partitions.push(FetchPartition {
-                        partition: key.1,
-                        current_leader_epoch: entry.target.leader_epoch,
-                        fetch_offset: cursor.fetch_offset().0,
-                        partition_max_bytes: bytes_max.min(PARTITION_BYTES_MAX) as i32,
-                        ..Default::default()
-                    }),
-                    None => forgotten.partitions.push(key.1),
-                }
-            }
-
-            request.topics.extend(Some(fetched).filter(|topic| !topic.partitions.is_empty()));
-            let is_forgotten = !forgotten.partitions.is_empty() && !self.session.is_full();
-            request.forgotten_topics_data.extend(is_forgotten.then_some(forgotten));
-        }
-
-        // Without a session, the source fills a response in the order of the request, so that order must change.
-        if request.session_id == 0 && !request.topics.is_empty() {
-            let turn = self.responded_ms as usize;
-            let first = turn % request.topics.len();
-            request.topics.rotate_left(first);
-            let partitions = &mut request.topics[0].partitions;
-            let first = turn / 7 % partitions.len();
-            partitions.rotate_left(first);
-        }
-        request
     }
 }

@@ -49,16 +49,18 @@ async fn poll(mirrors: &Mirrors, limits: &Limits) {
         }
 
         let response = ask(mirrors, revision).await;
+        let has_response = response.is_some();
         let is_new = response.as_ref().is_some_and(|it| it.topics.is_some());
         if let Some(response) = response {
             (revision, taken_ms) = (response.revision, response.taken_ms);
             response.topics.into_iter().for_each(|topics| *limits.lock() = Arc::new(topics));
         }
 
-        if is_new || round % REAPPLY_EVERY == 0 {
+        if is_new || has_response && round % REAPPLY_EVERY == 0 {
             let limits = limits.lock().clone();
             for topic in mirrors.topics().values() {
                 limits_of(&limits, topic).into_iter().for_each(|of_topic| apply(topic, of_topic, taken_ms));
+                topic.led.values().for_each(|mirror| mirror.progress.lock().has_heard_of_point = true);
             }
         }
     }

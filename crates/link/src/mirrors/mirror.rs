@@ -25,7 +25,10 @@ pub(super) struct Progress {
     standing: Standing,
     /// The mirror had all that its source had at this time.
     pub caught_up_ms: i64,
+    /// Whether `caught_up_ms` includes what the coordinator knows.
+    pub has_heard_of_point: bool,
     pub source_log_start: Offset,
+    pub skipped_end: Option<Offset>,
     refused_producer_at: Option<Instant>,
 }
 
@@ -63,7 +66,9 @@ impl Mirror {
         let progress = Progress {
             standing: Standing::Unchecked,
             caught_up_ms: rules.linked.since_ms,
+            has_heard_of_point: false,
             source_log_start: Offset::ZERO,
+            skipped_end: None,
             refused_producer_at: None,
         };
         Self { replica, epoch, rules, progress: Mutex::new(progress) }
@@ -110,6 +115,7 @@ impl Mirror {
             first_unstable_offset: log.first_unstable_offset().map(|offset| offset.0),
             first_undecided_offset: log.first_undecided_offset().map(|offset| offset.0),
             promotion_offset: log.promotion_offset().map(|offset| offset.0),
+            skipped_end: progress.skipped_end.map(|offset| offset.0),
             standing,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })

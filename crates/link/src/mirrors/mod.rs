@@ -5,6 +5,7 @@ mod fetcher;
 mod limits;
 mod mirror;
 mod router;
+mod session;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

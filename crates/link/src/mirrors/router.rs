@@ -9,8 +9,9 @@ use env::collections::Collect;
 use private_api::links::{Link, Standing, TopicState};
 use protocol::ErrorCode;
 
-use super::fetcher::{Fetcher, Target};
+use super::fetcher::Fetcher;
 use super::mirror::Mirror;
+use super::session::Target;
 use super::{LocalTopics, Mirrors};
 use crate::source::{id_text, is_replaced};
 use crate::task::Task;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::{CallError, Client, Connection, Purpose, Topics};
+use connections::describe_error;
 use connections::queries::{self, FailureCause, QueryFailure};
 use env::collections::Collect;
 use metadata::links::Selection;
@@ -88,6 +89,24 @@ impl Source {
             }
         }
         Ok(reading)
+    }
+
+    /// Fails unless the group's coordinator says that it has no offsets.
+    pub async fn check_group_is_gone(&self, id: &str) -> Result<(), String> {
+        let failed = |error: CallError| self.describe(&error);
+        let subject = format!("its group {id:.200}, which the link must describe or exclude");
+        let connection = self.client().await?.coordinator(id).await.map_err(failed)?;
+        let connection = connection.map_err(|error| describe_error(&subject, error.code(), None))?;
+
+        for (_, code, offsets) in fetch_offsets(&connection, &[id.to_owned()]).await.map_err(failed)? {
+            if code != ErrorCode::GroupIdNotFound.code() {
+                check_code(&subject, code)?;
+            }
+            if !offsets.is_empty() {
+                return Err(format!("it has not listed its group {id:.200}"));
+            }
+        }
+        Ok(())
     }
 
     async fn read_groups(

@@ -160,6 +160,9 @@ pub struct MirrorEnds {
     pub first_undecided_offset: Option<i64>,
     #[serde(rename = "p", skip_serializing_if = "Option::is_none")]
     pub promotion_offset: Option<i64>,
+    /// Up to here this leader has skipped records that the source had deleted.
+    #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
+    pub skipped_end: Option<i64>,
     #[serde(rename = "s")]
     pub standing: Standing,
     /// Whether a producer has been refused within the last minute.

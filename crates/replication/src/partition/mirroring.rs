@@ -60,7 +60,7 @@ pub(crate) fn log_rules(linked: &LinkedTopic) -> LinkRules {
         waits_for_point: linked.is_limited && is_standby || state.has_records_of_drill(),
         limits_stable_offset,
         is_truncating: matches!(state, TopicState::Truncating(_)),
-        discards_truncated: matches!(state, TopicState::Truncating(DrillStart | DrillStop)),
+        discards_truncated: *state == TopicState::Truncating(DrillStop),
         promotion,
     }
 }

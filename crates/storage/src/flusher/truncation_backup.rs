@@ -211,6 +211,10 @@ pub(super) fn report_set_aside(log: &Log, directory: &Path, end: Offset, new_end
     }
 
     log.shared.set_aside.add_one();
+    if log.state().link_rules().is_truncating {
+        tracing::warn!(log = %log.name(), old_end = %end, %new_end, kept_in = %directory.display(), "a link has set records aside");
+        return;
+    }
     tracing::error!(
         log = %log.name(), from = %new_end, to = %end, kept_in = %directory.display(),
         "records that may have been acknowledged were truncated and set aside, since the leader lacks some or all of them: \

@@ -22,7 +22,7 @@ pub struct LinkRules {
     pub limits_stable_offset: bool,
     /// Whether the link has ordered a truncation.
     pub is_truncating: bool,
-    /// Whether the records that a truncation removes are only those of a drill, or are fetched again.
+    /// Whether the records that a truncation removes are only those of a drill.
     pub discards_truncated: bool,
     pub promotion: Option<PromotionRules>,
 }
