@@ -9,7 +9,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
 use sim::operator::balancing::Scenario;
 use sim::operator::tiering::{self, Fault};
-use sim::operator::{Incidents, ScriptedIncident, features, mistakes};
+use sim::operator::{Incidents, ScriptedIncident, features, links, mistakes};
 use sim::planted_bugs::{self, Bug, ClusterBug};
 use sim::shape::Shape;
 use sim::single_broker::Plan;
@@ -200,6 +200,27 @@ enum Command {
         #[command(flatten)]
         options: FeatureOptions,
     },
+    /// Runs many seeds of two clusters with a link, whose administrator runs drills and changes sides.
+    Links {
+        #[arg(long, default_value_t = 16)]
+        count: u64,
+        #[arg(long, default_value_t = 1)]
+        from: u64,
+        #[command(flatten)]
+        options: LinkOptions,
+    },
+    /// Runs one seed of two such clusters, and prints its features, faults and commands.
+    LinksSeed {
+        seed: u64,
+        /// Prints every event.
+        #[arg(long)]
+        trace: bool,
+        /// Prints what the nodes log, and the errors that the clients get.
+        #[arg(long)]
+        log: bool,
+        #[command(flatten)]
+        options: LinkOptions,
+    },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
         #[arg(long, default_value_t = 10)]
@@ -295,6 +316,22 @@ impl FeatureOptions {
     }
 }
 
+#[derive(Args)]
+struct LinkOptions {
+    #[command(flatten)]
+    plan: links::Options,
+    #[arg(long, value_parser = parse_cluster_bug)]
+    bug: Option<ClusterBug>,
+    #[command(flatten)]
+    shape: ShapeOption,
+}
+
+impl LinkOptions {
+    fn mode(&self) -> Mode {
+        Mode::Links(self.plan.clone(), self.shape)
+    }
+}
+
 #[derive(Args, Clone, Copy)]
 struct ShapeOption {
     /// Forces the shape of the cluster, which each seed otherwise draws.
@@ -374,6 +411,12 @@ fn main() {
             maintenance_seeds::many(from..from + count, &[options.mode()], options.bug)
         }
         Command::FeaturesSeed { seed, trace, log, options } => {
+            maintenance_seeds::one(maintenance_seeds::Plan { mode: options.mode(), seed, bug: options.bug }, trace, log)
+        }
+        Command::Links { count, from, options } => {
+            maintenance_seeds::many(from..from + count, &[options.mode()], options.bug)
+        }
+        Command::LinksSeed { seed, trace, log, options } => {
             maintenance_seeds::one(maintenance_seeds::Plan { mode: options.mode(), seed, bug: options.bug }, trace, log)
         }
         Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),

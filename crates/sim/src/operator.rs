@@ -7,7 +7,7 @@
 //!    names the command that elects one.
 //! 3. In the end all in-sync replicas have the same committed records.
 //!
-//! The scenarios of [`balancing`], [`features`], [`mistakes`] and [`tiering`] use the same hosts and clients.
+//! The scenarios of [`balancing`], [`features`], [`links`], [`mistakes`] and [`tiering`] use the same hosts and clients.
 pub mod balancing;
 mod cli_commands;
 mod client;
@@ -15,6 +15,7 @@ mod event_log;
 pub mod features;
 mod hosts;
 mod incident_fault_selection;
+pub mod links;
 pub mod mistakes;
 mod move_monitor;
 mod schema_registry;
@@ -127,8 +128,12 @@ pub async fn run(
 
 impl Operator {
     fn new(world: World, layout: Layout, shape: Shape, mut chance: SeededRng, event_log: EventLog) -> Self {
-        event_log.note(&world, format!("layout: {layout:?}"), "");
         let hosts = Hosts::new(&world, layout, shape, &event_log, &mut chance);
+        Self::with_hosts(world, hosts, chance, event_log)
+    }
+
+    fn with_hosts(world: World, hosts: Hosts, mut chance: SeededRng, event_log: EventLog) -> Self {
+        event_log.note(&world, format!("layout: {:?}", hosts.layout), "");
         let client = Client::new(&world, &hosts, chance.fork());
         let (history, directory_moves, registry) = Default::default();
         Self { world, chance, hosts, client, history, event_log, may_need_rejoin: false, directory_moves, registry }

@@ -75,7 +75,8 @@ impl Bug {
 }
 
 /// The other bugs of the coordinators are planted with `--group-bug`.
-const OF_COORDINATOR: [coordinator::Mutant; 1] = [coordinator::Mutant::KeepOffsetsOverRestore];
+const OF_COORDINATOR: [coordinator::Mutant; 2] =
+    [coordinator::Mutant::KeepOffsetsOverRestore, coordinator::Mutant::ServeHeldGroups];
 
 /// A bug that only a cluster can reveal.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +86,7 @@ pub enum ClusterBug {
     ClusterBucket(cluster_bucket::Mutant),
     Controller(controller::Mutant),
     Coordinator(coordinator::Mutant),
+    Link(link::Mutant),
     Node(node::Mutant),
     Registry(registry::Mutant),
     Replication(replication::Mutant),
@@ -101,6 +103,7 @@ impl ClusterBug {
             .chain(broker_services::Mutant::ALL.iter().copied().map(Self::BrokerServices))
             .chain(of_controller)
             .chain(OF_COORDINATOR.map(Self::Coordinator))
+            .chain(link::Mutant::ALL.iter().copied().map(Self::Link))
             .chain(of_node)
             .chain(cluster_bucket::Mutant::ALL.iter().copied().map(Self::ClusterBucket))
             .chain(registry::Mutant::ALL.iter().copied().map(Self::Registry))
@@ -116,6 +119,7 @@ impl ClusterBug {
             Self::ClusterBucket(mutant) => format!("{mutant:?}"),
             Self::Controller(mutant) => format!("{mutant:?}"),
             Self::Coordinator(mutant) => format!("{mutant:?}"),
+            Self::Link(mutant) => format!("{mutant:?}"),
             Self::Node(mutant) => format!("{mutant:?}"),
             Self::Registry(mutant) => format!("{mutant:?}"),
             Self::Replication(mutant) => format!("{mutant:?}"),
@@ -136,6 +140,7 @@ impl ClusterBug {
         cluster_bucket::plant(among(cluster_bucket::Mutant::ALL, bug));
         controller::plant(among(controller::Mutant::ALL, bug));
         coordinator::plant(among(&OF_COORDINATOR, bug));
+        link::plant(among(link::Mutant::ALL, bug));
         node::plant(among(node::Mutant::ALL, bug));
         registry::plant(among(registry::Mutant::ALL, bug));
         replication::plant(among(replication::Mutant::ALL, bug));

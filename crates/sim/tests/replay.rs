@@ -54,6 +54,14 @@ fn a_seed_with_a_mistake_gives_the_same_trace() {
 }
 
 #[test]
+fn a_seed_with_a_link_gives_the_same_trace() {
+    assert_repeats(
+        "links-seed",
+        &["--transitions", "1", "--only", "failover", "--features", "--calm", "--shape", "plain"],
+    );
+}
+
+#[test]
 fn a_seed_with_groups_acls_and_quotas_gives_the_same_trace() {
     let features = "acls,classic-groups,consumer-groups,quotas";
     assert_repeats(

@@ -29,7 +29,7 @@ use crate::clients::leader_cache::METADATA_VERSION;
 pub const CREATE_TOPICS_VERSION: i16 = 7;
 const DESCRIBE_QUORUM_VERSION: i16 = 2;
 pub const FETCH_VERSION: i16 = 12;
-const FIND_COORDINATOR_VERSION: i16 = 6;
+pub const FIND_COORDINATOR_VERSION: i16 = 6;
 pub const LIST_OFFSETS_VERSION: i16 = 7;
 pub const OFFSET_FETCH_VERSION: i16 = 8;
 /// The timestamp with which ListOffsets asks for the log start.

@@ -4,7 +4,7 @@
 //!
 //! A new feature is a variant of [`Feature`], and its clients get a line in `setup`. A client that takes one step at a
 //! time implements `Workload`, and clients with tasks of their own implement `Application`. A fault is a row in `faults`.
-mod access_control;
+pub(super) mod access_control;
 mod applications;
 mod backup_faults;
 mod blocked_moves;

@@ -91,8 +91,20 @@ const SLOW_SYNC: Duration = Duration::from_millis(700);
 
 impl Hosts {
     pub fn new(world: &World, layout: Layout, shape: Shape, event_log: &EventLog, chance: &mut SeededRng) -> Self {
+        Self::named(world, "node", layout, shape, event_log, chance)
+    }
+
+    /// Like [`Hosts::new`], with another prefix of the host names.
+    pub fn named(
+        world: &World,
+        host_prefix: &'static str,
+        layout: Layout,
+        shape: Shape,
+        event_log: &EventLog,
+        chance: &mut SeededRng,
+    ) -> Self {
         fault_errors::OUTAGE.expect();
-        let cluster = node_configuration::cluster(world, layout, chance);
+        let cluster = node_configuration::cluster(world, host_prefix, layout, chance);
         cluster.machines.values().for_each(|machine| machine.disk().watch_marks(MARK_PREFIX));
         let hosts = cluster.machines.keys().map(|node| (*node, NodeHost::default())).collect();
 
@@ -258,6 +270,15 @@ impl Hosts {
 
     pub fn address(&self, broker: i32) -> SocketAddr {
         self.state().cluster.address(broker, BROKER_PORT)
+    }
+
+    /// The addresses of all brokers, whether they run or not, as the value of `bootstrap.servers`.
+    pub fn all_addresses(&self) -> String {
+        self.state().cluster.bootstrap_servers()
+    }
+
+    pub fn write_link_file(&self, link: &str, properties: &str) {
+        self.state().cluster.write_link_file(link, properties);
     }
 
     pub fn disk(&self, node: i32) -> Disk {

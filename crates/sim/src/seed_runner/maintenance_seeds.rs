@@ -8,7 +8,7 @@ use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
 use sim::operator::balancing::{self, Scenario};
 use sim::operator::tiering::{self, MessageCounts};
-use sim::operator::{self, EventLog, Failure, Incidents, features, mistakes};
+use sim::operator::{self, EventLog, Failure, Incidents, features, links, mistakes};
 use sim::planted_bugs::ClusterBug;
 use sim_cluster::Teardown;
 use tracing_subscriber::filter::LevelFilter;
@@ -32,6 +32,7 @@ pub enum Mode {
     Incidents { incidents: Incidents, registry: bool, shape: ShapeOption },
     Balancing(Scenario, ShapeOption),
     Features(features::Options, ShapeOption),
+    Links(links::Options, ShapeOption),
     Mistakes(mistakes::Options, ShapeOption),
     Tiering(tiering::Plan, ShapeOption),
 }
@@ -39,7 +40,9 @@ pub enum Mode {
 impl Plan {
     fn world_settings(&self) -> Settings {
         match self.mode {
-            Mode::Incidents { .. } | Mode::Mistakes(..) | Mode::Tiering(..) => world_settings(self.seed),
+            Mode::Incidents { .. } | Mode::Links(..) | Mode::Mistakes(..) | Mode::Tiering(..) => {
+                world_settings(self.seed)
+            }
             Mode::Balancing(scenario, _) => scenario.world_settings(self.seed),
             Mode::Features(ref options, _) => features_plan(options, self.seed).world_settings(self.seed),
         }
@@ -47,7 +50,7 @@ impl Plan {
 
     fn name(&self) -> String {
         match self.mode {
-            Mode::Incidents { .. } | Mode::Features(..) | Mode::Mistakes(..) | Mode::Tiering(..) => {
+            Mode::Incidents { .. } | Mode::Features(..) | Mode::Links(..) | Mode::Mistakes(..) | Mode::Tiering(..) => {
                 self.seed.to_string()
             }
             Mode::Balancing(scenario, _) => format!("{} of {scenario}", self.seed),
@@ -72,6 +75,7 @@ impl Plan {
             Mode::Features(options, shape) => {
                 format!("features-seed {seed} {} --shape {}", features_plan(&options, seed), shape.of_seed(seed))
             }
+            Mode::Links(options, shape) => format!("links-seed {seed} {options} --shape {}", shape.of_seed(seed)),
             Mode::Mistakes(options, shape) => format!("mistakes-seed {seed} {options} --shape {}", shape.of_seed(seed)),
             Mode::Tiering(plan, shape) => format!("tiering-seed {seed} {plan} --shape {}", shape.of_seed(seed)),
         };
@@ -101,6 +105,7 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
         Mode::Features(options, shape) => {
             features::run(world, seed, shape.of_seed(seed), features_plan(&options, seed), event_log.clone())
         }
+        Mode::Links(options, shape) => links::run(world, seed, shape.of_seed(seed), options, event_log.clone()),
         Mode::Mistakes(options, shape) => mistakes::run(world, seed, shape.of_seed(seed), options, event_log.clone()),
         Mode::Tiering(plan, shape) => tiering::run(world, seed, shape.of_seed(seed), plan, event_log.clone()),
     };

@@ -28,6 +28,7 @@ pub const COMMANDS: [&str; 3] = [
     "ottla acl add --deny User:banned --operation all --topic * --group * --transactional-id *",
 ];
 pub const REMOVE_DENIAL: &str = "ottla acl remove --deny User:banned --yes";
+const LOGIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const USERS: [&str; 4] = ["admin", "application", "banned", "stranger"];
 /// The user as whom each intruder authenticates, and the user whose password it has.
 const INTRUDERS: [(&str, &str); 3] = [("banned", "banned"), ("stranger", "stranger"), ("admin", "stranger")];
@@ -38,8 +39,7 @@ pub struct Intruder;
 /// authentication.
 pub fn configure(hosts: &Hosts, chance: &mut SeededRng) {
     let users = USERS.map(|user| format!("user_{user}=\"{}\"", password_of(user))).join(" ");
-    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
-    let jaas = format!("{module} required username=\"admin\" password=\"{}\" {users};", password_of("admin"));
+    let jaas = format!("{LOGIN_MODULE} required username=\"admin\" password=\"{}\" {users};", password_of("admin"));
     hosts.configure("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT");
     hosts.configure("inter.broker.listener.name", "PLAINTEXT");
     hosts.configure("listener.name.plaintext.plain.sasl.jaas.config", jaas);
@@ -52,6 +52,12 @@ pub fn configure(hosts: &Hosts, chance: &mut SeededRng) {
     // A broker that served before it had its ACLs would allow the intruders with `true`, and else deny the workloads.
     hosts.configure("allow.everyone.if.no.acl.found", chance.happens(0.5));
     hosts.set_client_security(credentials("admin", "admin"));
+}
+
+/// The client properties with which a cluster link authenticates.
+pub fn properties_of_admin() -> String {
+    let jaas = format!("{LOGIN_MODULE} required username=\"admin\" password=\"{}\";", password_of("admin"));
+    format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={jaas}\n")
 }
 
 /// From now on, new connections do not belong to a super user.

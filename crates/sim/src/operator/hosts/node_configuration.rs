@@ -77,8 +77,8 @@ impl Hardware {
 }
 
 /// Makes the machines of a layout. Only `base_keys` and `tuning` have timers and limits that differ from the defaults.
-pub(super) fn cluster(world: &World, layout: Layout, chance: &mut SeededRng) -> Cluster {
-    let mut cluster = Cluster::new(world, 1, 3);
+pub(super) fn cluster(world: &World, host_prefix: &'static str, layout: Layout, chance: &mut SeededRng) -> Cluster {
+    let mut cluster = Cluster::named(world, host_prefix, 1, 3);
     cluster.first_separate_controller = layout.has_separate_controllers().then_some(FIRST_SEPARATE_CONTROLLER);
     cluster.has_distinct_ports = layout == Layout::Crowded;
     for node in (2..=3).chain(cluster.voter_ids()) {
