@@ -36,6 +36,7 @@ MIB = 1 << 20
 API_VERSIONS = struct.pack(">ihhih", 10, 18, 0, 0, -1)
 KEYS = {"offsets.topic.num.partitions": 3}
 TABLE = {"ottla.table": "raw", "ottla.table.commit.ms": "1000"}
+LONE_COORDINATOR = {"transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1}
 DEAD_BROKER = ("OttlaNodeDown", "OttlaBrokerFenced")
 STORE_OUTAGE = ("OttlaObjectStoreFails", "OttlaBucketOwnerUnknown")
 
@@ -574,12 +575,12 @@ def the_first_records_of_a_table_cannot_be_decoded(cluster: Cluster) -> Promethe
 def the_source_of_a_link_replaces_a_topic_and_then_stops(cluster: Cluster) -> Prometheus:
     source = cluster.another("source")
     tiered.alone(source)
-    source.start_all(KEYS)
+    source.start_all(KEYS | LONE_COORDINATOR)
     for topic in ("kept", "replaced"):
         source.create_topic(topic, [[1]])
         source.produce(topic, 10)
     (cluster.home / "east.properties").write_text(f"bootstrap.servers={source.bootstrap()}\n")
-    prometheus, _ = start_alone(cluster, {"ottla.link.config.dir": cluster.home})
+    prometheus, _ = start_alone(cluster, LONE_COORDINATOR | {"ottla.link.config.dir": cluster.home})
     succeed(cluster, "link", "create", "east")
     prometheus.expect_value('ottla_link_topics{state="mirror"}', 2)
     prometheus.expect_quiet()
@@ -587,9 +588,10 @@ def the_source_of_a_link_replaces_a_topic_and_then_stops(cluster: Cluster) -> Pr
     succeed(source, "topic", "delete", "replaced", "--yes")
     source.create_topic("replaced", [[1]])
     prometheus.expect_alerts("OttlaMirrorHasStopped")
+    # The repair keeps the records of the earlier topic on the disk.
+    cluster.may_set_aside = True
     succeed(cluster, "link", "repair", "east", "replaced", "--copy-again", "--yes")
     prometheus.expect_value('ottla_link_topics{state="mirror"}', 2)
-    # The repair keeps the records of the earlier topic on the disk.
     prometheus.expect_alerts(may=["OttlaRecordsSetAside"])
 
     source.stop(1)
