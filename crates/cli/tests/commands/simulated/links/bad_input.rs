@@ -1,8 +1,9 @@
 //! Tests what a link does with a source that is wrong or has changed: it waits or stops, health names the cause and the
 //! command, and no record is deleted.
+use env::sim::disk::Disk;
 use serde_json::json;
 
-use super::sites::{AUTHORIZER, assert_mirrored, has_set_aside, start_site, with_sites};
+use super::sites::{AUTHORIZER, assert_mirrored, expect_set_aside, has_set_aside, start_site, with_sites};
 use crate::simulated::cluster::Cluster;
 
 const SASL: [&str; 6] = [
@@ -37,6 +38,19 @@ async fn fill(source: &Cluster) {
     source.write("orders", 0, "a b").await;
 }
 
+async fn back_up(source: &Cluster) -> Disk {
+    source.stop(1).await;
+    let backup = source.hosts[&1].disk().fork();
+    source.start([1]).await;
+    backup
+}
+
+async fn restore(source: &Cluster, backup: Disk) {
+    source.kill(1).await;
+    source.hosts[&1].replace_disk(backup);
+    source.start([1]).await;
+}
+
 #[test]
 fn a_wrong_password_or_a_missing_permission_is_named_and_only_delays_the_mirror() {
     with_sites(1, &SASL, async |source, standby| {
@@ -66,6 +80,29 @@ fn a_wrong_password_or_a_missing_permission_is_named_and_only_delays_the_mirror(
         source.ok("acl add --allow User:link --operation read --topic orders").await;
         use_password(&source, &standby, "right-sesame").await;
         assert_mirrored(&source, &standby, "orders").await;
+    });
+}
+
+#[test]
+fn a_link_with_only_a_consumer_s_permissions_mirrors_but_promises_no_atomic_failover() {
+    with_sites(1, &SASL, async |source, standby| {
+        fill(&source).await;
+        source.register("Letter").await;
+        source.ok("group seek readers --to 1 --topic orders").await;
+        source.ok("acl add --allow User:link --operation read,describe-configs --topic *").await;
+        source.ok("acl add --allow User:link --operation describe --group *").await;
+        use_password(&source, &standby, "right-sesame").await;
+
+        standby.expect("link create dr --acls", 1, "cannot copy the ACLs").await;
+        standby.expect("link create dr", 0, "lacks DescribeConfigs on the source's cluster").await;
+        assert_mirrored(&source, &standby, "orders").await;
+        let switchover = format!("link switchover dr --source-bootstrap-server {}", source.address());
+        standby.expect(&switchover, 1, "The source cannot be demoted").await;
+
+        standby.expect("link failover dr", 0, "Transactions may tear").await.expect(0, "run `ottla schema claim`");
+        assert_eq!(standby.offsets("readers").await, json!([1]));
+        standby.ok("schema claim").await;
+        assert_eq!(standby.register("Parcel").await, 2);
     });
 }
 
@@ -116,6 +153,7 @@ fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
         standby.expect("link repair dr orders --dry-run", 0, "1 record of 1 partition").await;
         assert_eq!(standby.records("orders").await, "0@0:first-life");
 
+        expect_set_aside();
         standby.ok("link repair dr orders").await;
         assert_mirrored(&source, &standby, "orders").await;
         assert!(has_set_aside(&standby.hosts[&1], b"first-life"));
@@ -127,17 +165,13 @@ fn a_restored_source_stops_the_mirror_and_a_repair_sets_only_the_difference_asid
     with_sites(1, &[], async |source, standby| {
         fill(&source).await;
         source.write("orders", 0, "c d e").await;
-        source.stop(1).await;
-        let backup = source.hosts[&1].disk().fork();
-        source.start([1]).await;
+        let backup = back_up(&source).await;
         source.write("orders", 0, "only-copy only-copy only-copy").await;
         standby.create_link().await;
 
         // The restored log has grown beyond the mirror's end when the link sees it again.
         standby.ok("link pause dr").await;
-        source.kill(1).await;
-        source.hosts[&1].replace_disk(backup);
-        source.start([1]).await;
+        restore(&source, backup).await;
         source.write("orders", 0, "v w x y z").await;
         standby.expect("link verify dr --deep", 1, "another batch than its source at offset 5").await;
         standby.ok("link resume dr").await;
@@ -148,9 +182,33 @@ fn a_restored_source_stops_the_mirror_and_a_repair_sets_only_the_difference_asid
         assert_eq!(standby.json("link repair dr orders --copy-again --dry-run").await["set_aside"][0]["records"], 8);
 
         let set_aside = json!([{"topic": "orders", "partition": 0, "from": 5, "end": 8, "records": 3}]);
+        expect_set_aside();
         assert_eq!(standby.json("link repair dr orders").await["set_aside"], set_aside);
         assert_mirrored(&source, &standby, "orders").await;
         assert!(has_set_aside(&standby.hosts[&1], b"only-copy"));
+    });
+}
+
+#[test]
+fn a_deep_verification_finds_other_values_behind_batches_that_compaction_has_removed() {
+    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |source, standby| {
+        let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
+        source.ok(&format!("topic create prices -p 1 {configs}")).await;
+        source.write("prices", 0, "a=1").await;
+        let backup = back_up(&source).await;
+        source.write("prices", 0, "b=1").await;
+        standby.create_link().await;
+        standby.ok("link pause dr").await;
+
+        // At offset 1 the restored source has another key, whose record compaction removes.
+        restore(&source, backup).await;
+        source.write("prices", 0, "c=1 c=2").await;
+        source.sleep(6).await;
+        source.write("prices", 0, "d=1").await;
+        source.until("the source is compacted", async || !source.records("prices").await.contains("0@1:")).await;
+
+        standby.expect("link verify dr", 0, "Compaction has changed 1 of the batches").await;
+        standby.expect("link verify dr --deep", 1, "differs for 1 of the keys, such as that of offset 1").await;
     });
 }
 
@@ -166,6 +224,7 @@ fn a_mirror_that_retention_has_overtaken_stops_until_a_repair_skips_the_gap() {
 
         standby.until_finding("mirror-stopped", &["has deleted the records", "ottla link repair dr orders"]).await;
         assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
+        expect_set_aside();
         standby.expect("link repair dr orders", 0, "orders/0 skips the offsets 2 to 4").await;
         assert_mirrored(&source, &standby, "orders").await;
     });

@@ -32,6 +32,7 @@ pub fn with_sites(
 pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
     let mut nodes = sim_cluster::Cluster::named(world, name, brokers, brokers);
     nodes.base_keys = vec![format!("ottla.link.config.dir={LINK_CONFIG_DIR}"), "ottla.balance.after.ms=-1".to_owned()];
+    nodes.base_keys.push("ottla.registry.listener=0.0.0.0:8081".to_owned());
     for topic in ["offsets.topic", "transaction.state.log"] {
         nodes.base_keys.extend([format!("{topic}.num.partitions=2"), format!("{topic}.replication.factor={brokers}")]);
     }
@@ -59,6 +60,11 @@ pub async fn assert_mirrored(source: &Cluster, standby: &Cluster, topic: &str) {
     standby.expect("link verify dr --deep", 0, "no difference was found").await;
 }
 
+/// Declares the error with which a broker reports records that it has set aside.
+pub fn expect_set_aside() {
+    sim_cluster::expect_errors(&["were truncated and set aside"]);
+}
+
 /// Whether a file in `set-aside/` has these bytes.
 pub fn has_set_aside(host: &Host, bytes: &[u8]) -> bool {
     let disk = host.disk();
@@ -75,7 +81,7 @@ pub fn has_set_aside(host: &Host, bytes: &[u8]) -> bool {
 
 impl Cluster {
     pub fn address(&self) -> String {
-        format!("{}:9092", self.hosts[&1].ip())
+        format!("{}:9092", self.hosts[&self.bootstrap.get()].ip())
     }
 
     fn session(&self) -> Session {

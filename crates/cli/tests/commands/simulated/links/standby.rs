@@ -1,8 +1,10 @@
 //! Tests the changes of sides between two clusters of Ottla: `failover`, `reverse`, `switchover`, `demote` and `drill`.
+use std::time::Duration;
+
 use serde_json::json;
 
-use super::sites::{assert_mirrored, disconnect, has_set_aside, with_sites};
-use crate::simulated::cluster::Cluster;
+use super::sites::{assert_mirrored, disconnect, expect_set_aside, has_set_aside, with_sites};
+use crate::simulated::cluster::{Cluster, User};
 
 /// Gives `east` a topic, a group and a schema, and makes `west` its standby.
 async fn set_up(east: &Cluster, west: &Cluster) {
@@ -52,6 +54,7 @@ fn a_failover_aborts_open_transactions_and_the_failback_sets_the_lost_tail_aside
         ]);
         assert_eq!(east.json("link reverse dr --dry-run").await["set_aside"], set_aside);
         assert_eq!(east.json("link status").await, json!([]));
+        expect_set_aside();
         assert_eq!(east.json("link reverse dr").await["set_aside"], set_aside);
         east.expect("link reverse dr", 0, "reversed already").await;
         assert!(east.hosts.values().all(|host| has_set_aside(host, b"lost")));
@@ -111,6 +114,29 @@ fn a_switchover_finishes_what_an_interrupted_one_has_begun() {
         }
         let records = "0@0:a 0@1:b 1@0:c 1@1:round-0 1@2:round-1 1@3:round-2 1@4:round-3";
         assert_eq!((source.records("orders").await, source.offsets("readers").await), (records.into(), json!([1, 1])));
+    });
+}
+
+#[test]
+fn a_switchover_outlasts_the_loss_of_the_link_s_coordinator() {
+    with_sites(3, &[], async |east, west| {
+        set_up(&east, &west).await;
+        let coordinator = west.json("link status dr").await["coordinator"].as_i64().unwrap() as i32;
+        west.bootstrap.set(coordinator % 3 + 1);
+        east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
+
+        let (user, switchover) = (User::default(), switchover_from(&east));
+        let crash = async {
+            while !user.err.text().contains("demoting the source") {
+                west.world.sleep(Duration::from_millis(1)).await;
+            }
+            west.kill(coordinator).await;
+        };
+        tokio::join!(west.run_as(&user, &switchover), crash).0.expect(0, "the switchover is done");
+
+        west.start([coordinator]).await;
+        west.write("orders", 0, "d").await;
+        assert_mirrored(&west, &east, "orders").await;
     });
 }
 
