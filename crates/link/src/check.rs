@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::{CallError, Client, Cluster, Purpose, Topics};
 use env::join::BoxedFuture;
-use metadata::Resource;
+use metadata::{GROUP_METADATA_TOPIC, Resource, TRANSACTION_STATE_TOPIC};
 use private_api::health_codes::Severity;
 use private_api::links::{
     CheckLink, Extent, GROUPS_MAX, LinkCheck, LinkSettings, PARTITIONS_MAX, Phase, PromotedSide, PromotedTopic,
@@ -68,12 +68,16 @@ impl Check {
             is_atomic: false,
         };
         let reading = self.source.read(&source, &query).await?;
+        self.check_internal_topics();
         self.check_names(&reading);
         self.check_configs(&reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
         self.result.size_bytes = size_bytes(&client, &cluster, &reading).await;
-        self.check_send_buffer(&client, &cluster).await;
+        // Ottla reports Kafka's default, and lets the kernel choose.
+        if !source.is_atomic {
+            self.check_send_buffer(&client, &cluster).await;
+        }
         Ok(())
     }
 
@@ -99,6 +103,23 @@ impl Check {
         };
         self.note(severity, format!("{why}, so a failover may tear transactions, and the link cannot be reversed."));
         Ok(SourceCluster { id, is_atomic: false, producer_id_ceiling: 0 })
+    }
+
+    /// Without these topics the link would have no coordinator.
+    fn check_internal_topics(&mut self) {
+        let (image, internal) = (self.source.context.image(), self.source.context.broker.settings.internal_topics);
+        let brokers = image.brokers.iter().count();
+        let needs = [
+            (TRANSACTION_STATE_TOPIC, "transaction.state.log", internal.transactions_replication_factor),
+            (GROUP_METADATA_TOPIC, "offsets.topic", internal.offsets_replication_factor),
+        ];
+
+        for (topic, key, factor) in needs {
+            if image.topics.by_name(topic).is_none() && usize::try_from(factor).is_ok_and(|factor| factor > brokers) {
+                let text = format!("A link needs {topic}, which is to have {factor} replicas on {brokers} brokers.");
+                self.note(Severity::Error, format!("{text} Add brokers, or lower {key}.replication.factor."));
+            }
+        }
     }
 
     fn check_names(&mut self, reading: &SourceReading) {

@@ -11,7 +11,8 @@ use std::time::Duration;
 use broker_services::Broker;
 use broker_services::channels::broker_channel::Purpose;
 use broker_services::channels::controller_channel;
-use connections::{describe_error, queries};
+use connections::describe_error;
+use connections::queries::{self, QueryFailure};
 use env::Instant;
 use env::sync::Mutex;
 use metadata::{Image, TRANSACTION_STATE_TOPIC, Update};
@@ -134,7 +135,7 @@ impl Context {
         let request = queries::request(query).map_err(|failure| failure.message)?;
         let channel = &self.broker.latest_offsets.broker_channel;
         let response = channel.call(broker, purpose, &request, 0..=2).await.map_err(|error| error.to_string())?;
-        queries::result::<Q>(broker.0, response).map_err(|failure| failure.message)
+        queries::result::<Q>(broker.0, response).map_err(|failure| without_code(&failure).to_owned())
     }
 
     /// Has the controller apply a coordinator's updates. Returns for each why it was refused, if it was.
@@ -179,6 +180,12 @@ impl Context {
 /// The transactional id of a link, and the group that stores its recovery point.
 pub(crate) fn reserved_id(link: &str) -> String {
     format!("{RESERVED_PREFIX}{link}")
+}
+
+/// Every failed query of a link has the same code, which tells the operator nothing.
+pub(crate) fn without_code(failure: &QueryFailure) -> &str {
+    let code = ErrorCode::BrokerNotAvailable;
+    failure.message.strip_suffix(&format!(" ({}, {})", code.name(), code.code())).unwrap_or(&failure.message)
 }
 
 pub(crate) fn check_code(subject: &str, code: i16) -> Result<(), String> {

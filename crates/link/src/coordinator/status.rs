@@ -17,9 +17,9 @@ use crate::context::{Context, some_of};
 
 /// A recovery point of this age is a problem.
 const POINT_AGE_MAX: Duration = Duration::from_secs(60);
-/// Health tells of a failure that has lasted this long, which no election or restart does. The status tells at once.
+/// Health tells of a failure that has lasted this long, which no election or restart does. The status tells sooner.
 const HEALTH_GRACE: Duration = Duration::from_secs(15);
-const STATUS_GRACE: Duration = Duration::from_secs(2);
+const STATUS_GRACE: Duration = Duration::from_secs(9);
 /// The time left is estimated from this many samples of the lag, a second apart.
 const LAG_SAMPLES_MAX: usize = 30;
 /// How many stopped topics have notices of their own.

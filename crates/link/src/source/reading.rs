@@ -17,7 +17,7 @@ use protocol::{ApiKey, ErrorCode};
 
 use super::offsets::{self, Bound, SourcePosition};
 use super::{REQUEST_TIMEOUT, Source, id_text};
-use crate::context::check_code;
+use crate::context::{check_code, without_code};
 use crate::task::concurrently;
 
 /// The first version of OffsetFetch that takes several groups.
@@ -47,7 +47,7 @@ impl Source {
         match queries::ask(&connection, -1, query, REQUEST_TIMEOUT).await {
             Err(QueryFailure { cause: FailureCause::Call(error), .. }) => Err(self.describe(&error)),
             Err(failure) => {
-                Ok(Err(QueryFailure { message: failure.message.replace("broker -1", "the source"), ..failure }))
+                Ok(Err(QueryFailure { message: without_code(&failure).replace("broker -1", "the source"), ..failure }))
             }
             Ok(reading) => Ok(Ok(reading)),
         }
