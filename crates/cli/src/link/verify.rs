@@ -51,7 +51,9 @@ impl Verify {
             return Err(Failure::new(format!("the comparison with the source has found {differences}")));
         }
         if !found.errors.is_empty() {
-            return Err(Failure::unfinished("no difference was found, but not all partitions could be read"));
+            return Err(Failure::unfinished(
+                "no difference was found, but errors have kept a part from being compared",
+            ));
         }
         console.say("no difference was found");
         Ok(())

@@ -19,6 +19,7 @@ impl Coordinator {
         };
         let fresh = match fresh {
             Ok(fresh) => fresh,
+            Err(reason) if self.link.is_fetching() => return Err(format!("it has no new recovery point: {reason}")),
             Err(reason) => {
                 comparison.not_compared.push(format!("Configs, group offsets and ACLs, because {reason}."));
                 return Ok(comparison);

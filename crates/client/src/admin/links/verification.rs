@@ -11,7 +11,7 @@ use super::batch_comparison::{BatchComparison, compare_from};
 use super::key_comparison;
 use super::mirror_reader::MirrorReader;
 use super::query_routing::ask_coordinator;
-use crate::{Error, Session, Topics};
+use crate::{Error, ErrorKind, Session, Topics};
 
 /// How many partitions are read at once.
 const READERS: usize = 8;
@@ -54,9 +54,14 @@ pub async fn verify(
 
     let mut found = Verification::default();
     if names.is_empty() && status.link.phase == Phase::Mirroring {
-        let compared = ask_coordinator(session, link, &CompareLink { name: link.clone() }).await?;
-        (found.differences, found.not_compared) = (compared.differences, compared.not_compared);
-        found.groups = compared.groups as u64;
+        match ask_coordinator(session, link, &CompareLink { name: link.clone() }).await {
+            Ok(compared) => {
+                (found.differences, found.not_compared) = (compared.differences, compared.not_compared);
+                found.groups = compared.groups as u64;
+            }
+            Err(error) if error.kind == ErrorKind::NotAuthorized => return Err(error),
+            Err(error) => found.errors.push(format!("Configs, group offsets and ACLs cannot be compared: {error}.")),
+        }
     } else {
         let scope =
             "Partition counts, configs, group offsets and ACLs are compared only for a whole link that mirrors.";

@@ -127,7 +127,8 @@ fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
         standby
             .until_finding("link-source-fails", &["responds in place of the source", "ottla link failover dr"])
             .await;
-        standby.expect("link verify dr --topic orders", 12, "responds in place of the source").await;
+        let unverified = standby.expect("link verify dr", 12, "error: orders/0 cannot be read").await;
+        unverified.expect(12, "error: Configs, group offsets and ACLs cannot be compared");
         standby.expect("link status dr --wait 3s", 12, "responds in place of the source").await;
         assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
 

@@ -29,6 +29,9 @@ fn a_migration_keeps_offsets_groups_configs_acls_and_schema_ids() {
         assert_eq!((new.offsets("readers").await, new.schema_id("Letter").await), (json!([2, 2]), letter_id));
         new.expect("config get topic orders retention.ms -o json", 0, "86400000").await;
         new.expect("acl list", 0, "User:alice").await;
+        new.expect("link verify dr --topic order", 3, "has no topic order").await;
+        new.expect("link status", 0, "mirroring").await;
+        assert_eq!(new.json("link verify dr --topic orders").await["partitions"], 2);
         new.assert_refuses_records("orders").await;
         new.expect("topic delete orders", 1, "belongs to the link dr").await;
 

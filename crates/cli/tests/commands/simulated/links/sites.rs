@@ -167,6 +167,9 @@ impl Cluster {
 
     pub async fn catch_up(&self) {
         self.ok("link status dr --wait 60s").await;
+
+        // The leaders poll for the recovery point, up to which `read_committed` consumers may read.
+        self.sleep(1).await;
     }
 
     pub async fn phase(&self) -> Value {
