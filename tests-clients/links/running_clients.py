@@ -2,7 +2,7 @@
 
 Each library has a program, whose arguments name its clients of the topic `letters`. The end of a name says what the client is: an
 idempotent `producer`, a consumer with `assigned` partitions, or the member of a group with the protocol `classic` or `consumer`. Only the
-session timeout, the isolation level, the compression and the offset reset differ from the library's defaults.
+session timeout, the isolation level, the compression, the offset reset and franz-go's rebootstrap differ from the library's defaults.
 
 A line of input stops the producer. The lines of output are `wrote NAME PARTITION OFFSET VALUE`, the same with `read`, `ended NAME`
 and `error NAME TEXT`.

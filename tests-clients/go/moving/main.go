@@ -41,7 +41,10 @@ func main() {
 
 func connect(name string, options ...kgo.Opt) (*kgo.Client, error) {
 	logger := kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") + name + " " })
-	return kgo.NewClient(append(options, kgo.SeedBrokers(os.Getenv("BOOTSTRAP")), kgo.ClientID(name), kgo.WithLogger(logger))...)
+	seeds := []string{os.Getenv("BOOTSTRAP")}
+	// Without this option a producer fails its records when a demoted cluster responds with REBOOTSTRAP_REQUIRED.
+	rebootstrap := kgo.OnRebootstrapRequired(func() ([]string, error) { return seeds, nil })
+	return kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), rebootstrap, kgo.ClientID(name), kgo.WithLogger(logger))...)
 }
 
 func write(name string) error {
