@@ -135,8 +135,11 @@ class RunningClients:
             print(file=process.stdin, flush=True)
         self.wait_for(lambda: set(self.producers) - self.ended, "all records are acknowledged")
 
-    def judge(self, log: Log) -> None:
-        """Checks that the committed log has each acknowledged record once, and that each consumer has read all of it in order."""
+    def judge(self, log: Log, rewinds_to: list[int] | None = None) -> None:
+        """Checks that the committed log has each acknowledged record once, and that each consumer has read all of it in order.
+
+        A group returns to its committed offsets when it joins again. Other consumers may repeat records only from `rewinds_to` on.
+        """
         self.wait_until_read(log)
         repeated: Counter[str] = Counter()
         for partition in range(PARTITIONS):
@@ -151,11 +154,12 @@ class RunningClients:
                 first_reads = list(dict.fromkeys(read))
                 expect_same_records(first_reads, log[partition], f"what {name} has read from partition {partition}")
                 expect(read.count(read[0]) == 1, f"{name} has reset its position in partition {partition}")
-                repeated[name] += len(read) - len(first_reads)
+                again = [record.offset for record, count in Counter(read).items() if count > 1]
+                if again and name.endswith("-assigned"):
+                    expect(rewinds_to and min(again) >= rewinds_to[partition], f"{name} has gone back to {min(again)} in partition {partition}")
+                repeated[name] += len(again)
 
-        # A group returns to its committed offsets when it joins again.
-        expect_equal([name for name in +repeated if name.endswith("-assigned")], [], "the assigned consumers that have repeated records")
-        print(f"# {sum(map(len, log))} records; groups have read these again: {dict(+repeated)}", flush=True)
+        print(f"# {sum(map(len, log))} records; consumers have read these again: {dict(+repeated)}", flush=True)
 
     def wait_until_read(self, log: Log) -> None:
         self.wait_for(lambda: sorted({name for name in self.consumers for partition in range(PARTITIONS)
