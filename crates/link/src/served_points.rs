@@ -8,16 +8,17 @@ use std::time::Duration;
 use broker_services::channels::broker_channel::Purpose;
 use broker_services::future_combinators::{BoxedFuture, before};
 use broker_services::link_queries::Visibility;
-use broker_services::transactions::HOLD_MAX;
+use broker_services::transactions::{HOLD_MAX, HOLD_SPACING};
 use coordinator::transaction::{Transaction, TransactionState};
+use env::Instant;
 use env::collections::Collect;
 use env::sync::Mutex;
 use metadata::links::Selection;
 use metadata::{GROUP_METADATA_TOPIC, Image, TRANSACTION_STATE_TOPIC, Topic};
 use planted_bugs::planted;
 use private_api::links::{
-    BrokerReading, PointStep, SourceGroup, SourcePartition, SourceReading, SourceRole, SourceTopic, StepRecoveryPoint,
-    TakeRecoveryPoint, TopicState,
+    BrokerReading, Phase, PointStep, SourceGroup, SourcePartition, SourceReading, SourceRole, SourceTopic,
+    StepRecoveryPoint, TakeRecoveryPoint, TopicState,
 };
 use record::BrokerId;
 use replication::Partition;
@@ -33,6 +34,41 @@ const MARKERS_POLL: Duration = Duration::from_millis(1);
 const STUCK_COMMIT_MS: i64 = 2_000;
 /// How many points a broker takes at a time. The oldest gives way.
 const POINTS_MAX: usize = 16;
+
+/// Spaces the atomic points that this broker takes. Each broker spaces its own holds too, and if one refused while
+/// another held, the two could take turns in refusing for ever.
+#[derive(Default)]
+pub(crate) struct PointPacing {
+    /// It is locked while a point is taken.
+    not_before: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl PointPacing {
+    pub async fn take(
+        &self,
+        context: &Context,
+        query: TakeRecoveryPoint,
+        caller: &dyn Visibility,
+    ) -> Result<SourceReading, String> {
+        if !query.is_atomic {
+            return take(context, query, caller).await;
+        }
+        let mut not_before = self.not_before.lock().await;
+        if let Some(at) = not_before.filter(|_| !is_demoted(context, &query.name)) {
+            context.broker.env.clock.sleep_until(at).await;
+        }
+
+        let began_at = context.now();
+        let reading = take(context, query, caller).await;
+        *not_before = Some(context.now() + context.now().since(began_at).min(HOLD_MAX) * (HOLD_SPACING - 1));
+        reading
+    }
+}
+
+/// Writes pause in a demoted cluster until the other has its last point, so that one waits for nothing.
+fn is_demoted(context: &Context, link: &str) -> bool {
+    context.broker.image().operations.link(link).is_some_and(|link| link.phase == Phase::Demoted)
+}
 
 pub(crate) async fn take(
     context: &Context,
@@ -232,12 +268,21 @@ async fn begin(context: &Context, id: u64, wanted: &TakeRecoveryPoint) -> Result
         image.topics.iter().filter(|it| selection.has_topic(&it.name)).map(|it| it.name.to_string()).collect_set();
     let groups = Selection::of(&wanted.groups);
 
-    let held = if wanted.is_atomic { hold_commits(context, id, &selection).await? } else { Vec::new() };
+    let held = if wanted.is_atomic {
+        hold_commits(context, id, &selection, is_demoted(context, &wanted.name)).await?
+    } else {
+        Vec::new()
+    };
     Ok(BegunPoint { id, topics, groups, held, reading: BrokerReading::default(), has_read_ends: false })
 }
 
 /// Returns the coordinators with their epochs, once none has a decided commit that lacks markers in these topics.
-async fn hold_commits(context: &Context, id: u64, topics: &Selection) -> Result<Vec<(i32, i32)>, String> {
+async fn hold_commits(
+    context: &Context,
+    id: u64,
+    topics: &Selection,
+    is_urgent: bool,
+) -> Result<Vec<(i32, i32)>, String> {
     let transactions = &context.broker.transactions;
     planted!(TakePointWithoutHold => return Ok(transactions.epochs()));
     let oldest_commit_ms = || {
@@ -255,7 +300,8 @@ async fn hold_commits(context: &Context, id: u64, topics: &Selection) -> Result<
     if oldest_commit_ms()?.is_some_and(|since_ms| context.wall_ms() - since_ms > STUCK_COMMIT_MS) {
         return Err(unfinished());
     }
-    let ends_at = transactions.commit_hold().begin(id, context.now()).ok_or("it has held its commits too recently")?;
+    let ends_at =
+        transactions.commit_hold().begin(id, is_urgent, context.now()).ok_or("it has held its commits too recently")?;
 
     while context.now() < ends_at {
         let epochs = transactions.epochs();

@@ -21,7 +21,7 @@ use record::LeaderEpoch;
 use crate::context::{Context, LinkConfig};
 use crate::coordinator::{self, Coordinator};
 use crate::mirrors::Mirrors;
-use crate::served_points::{self, PointSteps};
+use crate::served_points::{PointPacing, PointSteps};
 use crate::source::Source;
 use crate::task::Task;
 use crate::{batch_reads, check, group_offsets};
@@ -30,6 +30,7 @@ pub struct Links {
     context: Arc<Context>,
     /// It is `None` before the start and after the stop.
     running: Mutex<Option<BTreeMap<String, RunningLink>>>,
+    point_pacing: PointPacing,
     point_steps: PointSteps,
 }
 
@@ -50,7 +51,12 @@ struct Coordination {
 impl Links {
     pub fn new(broker: &Arc<Broker>, config: LinkConfig) -> Arc<Links> {
         let context = Arc::new(Context::new(broker.clone(), config));
-        let links = Arc::new(Links { context, running: Mutex::default(), point_steps: PointSteps::default() });
+        let links = Arc::new(Links {
+            context,
+            running: Mutex::default(),
+            point_pacing: PointPacing::default(),
+            point_steps: PointSteps::default(),
+        });
 
         let queries: Arc<dyn LinkQueries> = links.clone();
         assert!(broker.links.set(Arc::downgrade(&queries)).is_ok(), "a broker has one service of links");
@@ -177,7 +183,7 @@ impl Links {
             }
             StepRecoveryPoint::NAME => json::<StepRecoveryPoint>(self.point_steps.take(context, parse(request)?).await),
             TakeRecoveryPoint::NAME => {
-                json::<TakeRecoveryPoint>(Box::pin(served_points::take(context, parse(request)?, caller)).await)
+                json::<TakeRecoveryPoint>(Box::pin(self.point_pacing.take(context, parse(request)?, caller)).await)
             }
             other => Err(refusal(ErrorCode::UnsupportedVersion, format!("{other:.64} is no query of links"))),
         }

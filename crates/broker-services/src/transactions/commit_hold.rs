@@ -12,7 +12,7 @@ const HOLD_MIN: Duration = Duration::from_millis(100);
 /// Each hold that expires doubles the limit up to this time, so that a cluster with slow disks gets recovery points too.
 pub const HOLD_MAX: Duration = Duration::from_millis(800);
 /// Holds begin at least this many times as far apart as they last.
-const SPACING: u32 = 10;
+pub const HOLD_SPACING: u32 = 10;
 
 #[derive(Default)]
 pub struct CommitHold {
@@ -41,16 +41,17 @@ struct Hold {
 pub(super) struct Pass<'a>(&'a CommitHold);
 
 impl CommitHold {
-    /// Returns when the hold ends by itself, or `None` if the last one was too recent.
-    pub fn begin(&self, id: u64, now: Instant) -> Option<Instant> {
+    /// Returns when the hold ends by itself, or `None` if the last one was too recent. An urgent one needs no spacing.
+    pub fn begin(&self, id: u64, is_urgent: bool, now: Instant) -> Option<Instant> {
         let mut state = self.state.lock();
-        if state.next_hold_at.is_some_and(|at| now < at) {
+        let is_held = state.hold.is_some_and(|hold| now < hold.ends_at);
+        if is_held || !is_urgent && state.next_hold_at.is_some_and(|at| now < at) {
             return None;
         }
 
         let limit = state.next_limit.clamp(HOLD_MIN, HOLD_MAX);
         state.hold = Some(Hold { id, began_at: now, ends_at: now + limit });
-        state.next_hold_at = Some(now + limit * SPACING);
+        state.next_hold_at = Some(now + limit * HOLD_SPACING);
         state.next_limit = limit * 2;
         Some(now + limit)
     }
@@ -67,7 +68,7 @@ impl CommitHold {
         let Some(hold) = state.hold.take_if(|hold| hold.id == id) else { return };
 
         let lasted = now.min(hold.ends_at).since(hold.began_at);
-        state.next_hold_at = Some(hold.began_at + lasted * SPACING);
+        state.next_hold_at = Some(hold.began_at + lasted * HOLD_SPACING);
         let limit = hold.ends_at.since(hold.began_at);
         state.next_limit = if is_complete { lasted * 2 } else { limit.max(lasted * 2) };
         drop(state);
@@ -113,28 +114,29 @@ mod tests {
     #[test]
     fn commits_are_held_for_at_most_a_tenth_of_the_time() {
         let hold = CommitHold::default();
-        assert_eq!(hold.begin(1, at(0)), Some(at(100)));
+        assert_eq!(hold.begin(1, false, at(0)), Some(at(100)));
         assert!(hold.is_holding(1, at(20)) && !hold.is_holding(2, at(20)));
 
         hold.release(1, true, at(20));
         assert!(!hold.is_holding(1, at(21)));
-        assert_eq!(hold.begin(2, at(199)), None);
-        assert_eq!(hold.begin(2, at(200)), Some(at(300)));
+        assert_eq!(hold.begin(2, false, at(199)), None);
+        assert_eq!(hold.begin(2, false, at(200)), Some(at(300)));
     }
 
     #[test]
     fn the_limit_grows_while_holds_expire_and_falls_after_a_quick_one() {
         let hold = CommitHold::default();
-        let limits: Vec<_> = (0..5).map(|n| hold.begin(n, at(n * 10_000)).unwrap().since(at(n * 10_000))).collect();
+        let limits: Vec<_> =
+            (0..5).map(|n| hold.begin(n, false, at(n * 10_000)).unwrap().since(at(n * 10_000))).collect();
         assert_eq!(limits, [100, 200, 400, 800, 800].map(Duration::from_millis));
         assert!(!hold.is_holding(4, at(40_800)));
 
         // Another broker has refused this one.
-        hold.begin(5, at(50_000));
+        hold.begin(5, false, at(50_000));
         hold.release(5, false, at(50_002));
-        assert_eq!(hold.begin(6, at(60_000)), Some(at(60_800)));
+        assert_eq!(hold.begin(6, false, at(60_000)), Some(at(60_800)));
 
         hold.release(6, true, at(60_010));
-        assert_eq!(hold.begin(7, at(70_000)), Some(at(70_100)));
+        assert_eq!(hold.begin(7, false, at(70_000)), Some(at(70_100)));
     }
 }

@@ -6,7 +6,7 @@ mod late_transactions;
 mod marker_writer;
 mod verification;
 
-pub use self::commit_hold::{CommitHold, HOLD_MAX};
+pub use self::commit_hold::{CommitHold, HOLD_MAX, HOLD_SPACING};
 pub use self::coordinator::TransactionCoordinators;
 pub use self::coordinator_context::{PartitionErrors, TransactionContext, each, same_for_all};
 pub use self::late_transactions::LateTransactions;
