@@ -26,8 +26,10 @@ impl<T> Groups<T> {
             GroupRequest::TxnOffsetCommit { request, .. }
                 if self.image.operations.is_reserved_by_link(&request.transactional_id) =>
             {
-                // A late commit of the link must not move a group that runs here.
-                return (!self.is_held(&request.group_id)).then_some(ErrorCode::CoordinatorNotAvailable);
+                // A late commit of the link must not move a group that it has opened. It does lower local groups.
+                let is_opened =
+                    self.image.operations.linked_group(&request.group_id).is_some_and(|it| !it.state.is_held());
+                return is_opened.then_some(ErrorCode::CoordinatorNotAvailable);
             }
             GroupRequest::DeleteGroups(groups) => {
                 return groups.iter().any(|group_id| self.is_held(group_id)).then_some(ErrorCode::NonEmptyGroup);

@@ -10,7 +10,6 @@ use private_api::links::{LinkUpdate, LinkedTopic, Phase, Standing, TopicState, T
 use super::point::StoredPoint;
 use super::store::Store;
 use super::{Coordinator, RETRY_BACKOFF, Reports, version_of};
-use crate::context::reserved_id;
 
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
@@ -75,41 +74,6 @@ impl Coordinator {
 
         self.update(updates).await?;
         obstacle.map_or(Ok(()), Err)
-    }
-
-    /// The held groups, each with the reserved group that keeps its offsets during a drill.
-    fn drill_groups(&self) -> Vec<(String, String)> {
-        let image = self.context().image();
-        let held = image.operations.groups_of_link(self.name()).filter(|(_, group)| group.state.is_held());
-        held.map(|(id, _)| (id.to_owned(), format!("{}.drill.{id}", reserved_id(self.name())))).collect()
-    }
-
-    /// The same transaction notes the drill, so that a successor cannot save offsets that the drill has changed.
-    async fn save_groups(&self, store: &mut Store, stored: &StoredPoint) -> Result<(), String> {
-        let groups = self.drill_groups();
-        store.load(groups.iter().flat_map(|(id, saved)| [id, saved])).await?;
-
-        let mut wanted = groups.iter().map(|(id, saved)| (saved.clone(), store.groups[id].clone())).collect_map();
-        wanted.insert(
-            reserved_id(self.name()),
-            StoredPoint { drill_id: self.link.drill_id, ..stored.clone() }.to_offsets(),
-        );
-        store.commit(wanted).await.map(drop)
-    }
-
-    async fn restore_groups(&self, store: &mut Store) -> Result<(), String> {
-        let groups = self.drill_groups();
-        store.load(groups.iter().flat_map(|(id, saved)| [id, saved])).await?;
-
-        // A group's coordinator may take a consumer's commit until it learns of the hold, so the saved offsets are
-        // written even if they seem to be there.
-        for (id, _) in &groups {
-            let entries =
-                store.groups.get_mut(id).into_iter().flat_map(BTreeMap::values_mut).flat_map(BTreeMap::values_mut);
-            entries.for_each(|(offset, _)| *offset = i64::MIN);
-        }
-        let wanted = groups.iter().map(|(id, saved)| (id.clone(), store.groups[saved].clone())).collect_map();
-        store.commit(wanted).await.map(drop)
     }
 }
 

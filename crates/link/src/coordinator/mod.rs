@@ -4,6 +4,7 @@
 mod committer;
 mod comparison;
 mod failover;
+mod local_groups;
 mod point;
 mod promotion;
 mod reader;
