@@ -5,6 +5,7 @@ use private_api::links::{
     GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, StopReason,
     TopicRepair, TopicState,
 };
+use record::LeaderEpoch;
 
 use super::change_draft::ChangeDraft;
 use super::lifecycle::{begin_mirroring, check_new, check_settings, mirror_again};
@@ -51,6 +52,16 @@ pub(super) fn demote(
             promotion: earlier.and_then(|linked| linked.promotion),
         };
         draft.set_topic(topic.id, linked);
+
+        // A consumer asks for metadata, and so learns of the rebootstrap, only after a fetch has failed.
+        for (index, partition) in topic.partitions.iter().filter(|_| rebootstraps) {
+            draft.set_leader_epoch(
+                topic.id,
+                index,
+                (**partition).clone(),
+                LeaderEpoch(partition.leader_epoch.0.saturating_add(1)),
+            );
+        }
 
         if draft.image().operations.registry_owner() == Some(topic.id) {
             draft.records.push(owner_record(None));
