@@ -87,6 +87,11 @@ impl Check {
             return Err(format!("{}.properties names this cluster itself; name the other one", self.source.name));
         }
 
+        let link = self.source.context.image().operations.link(&self.source.name);
+        if let Some(known) = link.filter(|link| link.phase == Phase::Mirroring).and_then(|link| link.source) {
+            self.source.check_id(Some(&id), &known.id)?;
+        }
+
         let probe = TakeRecoveryPoint { name: self.source.name.clone(), ..TakeRecoveryPoint::default() };
         let failure = match self.source.ask(&probe).await? {
             Ok(reading) => {
@@ -304,7 +309,10 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     let own_id = &context.broker.cluster_id;
     let settings = match (probe.link, context.image().operations.link(name)) {
         (Some(link), _) if link.source.as_ref().is_none_or(|source| source.id != *own_id) => {
-            return Err(format!("the other cluster's link {name} does not mirror this cluster"));
+            return Err(format!(
+                "the other cluster's link {name} has mirrored another cluster than this one; if this one is new, delete that \
+                 link, and run `ottla link create {name}` here"
+            ));
         }
         (Some(link), _) if link.phase != Phase::Promoted => {
             return Err(format!(

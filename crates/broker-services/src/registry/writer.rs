@@ -9,6 +9,7 @@ use connections::CallError;
 use env::Instant;
 use planted_bugs::planted;
 use private_api::admin_messages::{self, RegistryOperation, Response};
+use private_api::links::TopicState;
 use private_api::registry::{CallRegistry, RegistryResponse, WriteRegistry};
 use protocol::TaggedField;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
@@ -258,6 +259,21 @@ async fn claim(context: &RegistryContext, leadership: Leadership, log_end: Offse
         Err(reason) => reason.into(),
         Ok(()) if context.controller.image().operations.registry_owner() == Some(topic) => {
             format!("The topic '{name}' is being claimed.").into()
+        }
+        Ok(())
+            if context
+                .controller
+                .image()
+                .operations
+                .linked_topic(topic)
+                .is_some_and(|it| it.state != TopicState::Promoted) =>
+        {
+            fail(
+                ErrorCode::NotPermitted,
+                &format!(
+                    "The schema registry is read-only, because '{name}' belongs to a cluster link. Write to the other cluster."
+                ),
+            )
         }
         Ok(()) => fail(
             ErrorCode::NotPermitted,

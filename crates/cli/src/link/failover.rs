@@ -72,6 +72,9 @@ pub(super) fn show_cost(status: &LinkStatus, keeps_latest: bool, dialog: &mut Ch
         None => dialog.warn(["The link's coordinator has not responded, so the recovery point is unknown.".to_owned()]),
     }
 
+    // They name what the link leaves out, which nobody reports after the failover.
+    dialog.warn(status.problems.iter().cloned());
+
     let outside = some_names(topics_outside_point(status).map(|topic| topic.name.as_str()));
     if status.is_measured && !outside.is_empty() {
         dialog

@@ -66,14 +66,21 @@ impl SourceSync {
     /// A topic that the link may no longer describe is missing from a listing too, and the point must wait for that one.
     async fn find_orphans(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
         let mut topics = coordinator.topics(&coordinator.context().image());
-        topics.retain(|name, (_, linked)| linked.state.is_fetched() && !reading.topics.contains_key(name));
-        let names: Vec<String> = topics.into_keys().collect();
+        topics.retain(|name, (_, linked)| {
+            (linked.state.is_fetched() || matches!(linked.state, TopicState::Stopped(_)))
+                && !reading.topics.contains_key(name)
+        });
+        let names: Vec<String> = topics.keys().cloned().collect();
 
         if !names.is_empty() {
             let wanted = Topics::Named { names: &names, create: false };
             let (_, cluster) = coordinator.source.metadata(wanted, Some(&reading.cluster_id)).await?;
-            let hidden: Vec<_> =
-                cluster.topics.iter().filter(|it| it.error != ErrorCode::UnknownTopicOrPartition).collect();
+            let is_fetched = |name: &String| topics.get(name).is_some_and(|(_, linked)| linked.state.is_fetched());
+            let hidden: Vec<_> = cluster
+                .topics
+                .iter()
+                .filter(|it| it.error != ErrorCode::UnknownTopicOrPartition && is_fetched(&it.name))
+                .collect();
             if !hidden.is_empty() {
                 let names = some_of(hidden.iter().map(|topic| &topic.name));
                 return Err(format!(
@@ -305,7 +312,7 @@ impl Omissions {
         sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
         if !self.orphans.is_empty() {
             sentences.push(format!(
-                "the source of the link {link} no longer has the topics {}; keep their mirrors with `ottla link promote {link} \
+                "the source of the link {link} lacks the topics {}; keep their mirrors with `ottla link promote {link} \
                  --topic`, or delete them with `ottla link alter {link} --exclude-topics` and --delete-mirrors",
                 some_of(&self.orphans)
             ));

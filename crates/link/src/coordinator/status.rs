@@ -152,9 +152,10 @@ impl Coordinator {
         }
 
         let stopped = topics.iter().filter_map(|(topic, (_, linked))| match &linked.state {
-            TopicState::Stopped(reason) => Some(format!(
+            // No repair can help a topic that the source lacks, and another notice has its remedy.
+            TopicState::Stopped(reason) if !state.omissions.orphans.contains(topic) => Some(format!(
                 "the mirror {topic} has stopped, and keeps its records. {} `ottla link repair {name} {topic}` follows the \
-                 source again, and `ottla link failover {name}` opens the mirrors instead",
+                 source again. If the source is given up, `ottla link failover {name}` opens the mirrors instead",
                 reason.text
             )),
             _ => None,

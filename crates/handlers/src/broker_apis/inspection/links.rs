@@ -47,18 +47,23 @@ pub(super) async fn respond(call: &Call, request: &Request) -> Result<Option<Vec
         call.check_as(ApiKey::Fetch, On::Topic(&topic)).map_err(needs("Read on the topic"))?;
     }
 
+    // A command that changes a link must not take hidden topics for none. Alter on the cluster can grant itself any ACL.
+    let sees_all = request.query != TakeRecoveryPoint::NAME && call.may_as(ApiKey::AlterReplicaLogDirs, On::Cluster);
     let links = call.broker.links().ok_or(ErrorCode::BrokerNotAvailable)?;
-    links.respond(request, &Caller(call)).await.map(Some).map_err(Refusal)
+    links.respond(request, &Caller { call, sees_all }).await.map(Some).map_err(Refusal)
 }
 
-struct Caller<'a>(&'a Call);
+struct Caller<'a> {
+    call: &'a Call,
+    sees_all: bool,
+}
 
 impl Visibility for Caller<'_> {
     fn has_topic(&self, name: &str) -> bool {
-        self.0.may_as(ApiKey::ListOffsets, On::Topic(name))
+        self.sees_all || self.call.may_as(ApiKey::ListOffsets, On::Topic(name))
     }
 
     fn has_group(&self, id: &str) -> bool {
-        self.0.may_as(ApiKey::DescribeGroups, On::Group(id))
+        self.sees_all || self.call.may_as(ApiKey::DescribeGroups, On::Group(id))
     }
 }
