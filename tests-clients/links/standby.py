@@ -113,8 +113,17 @@ class Scenario:
             self.amounts.write_one(self.west, "drill")
             expect_exact_sums(self.west, "in the drill")
 
+        def remove_set_aside(_: Step) -> None:
+            for directory in (path for node in self.west.running() for path in node.files("set-aside/*")):
+                shutil.rmtree(directory)
+            wait_until(lambda: not self.west.health().get("brokers_with_records_set_aside"), "health reports no records that are set aside")
+
         instance = Application(self.east, "test instance", self.west.bootstrap())
-        self.pair.guide.follow("Drill", {"Run test instances": run_test_instance, "Stop the test instances": lambda _: instance.stop()})
+        self.pair.guide.follow("Drill", {
+            "Run test instances": run_test_instance,
+            "Stop the test instances": lambda _: instance.stop(),
+            "remove the directories": remove_set_aside,
+        })
         for topic in ("amounts", "sums"):
             mirrored = read_log(self.west, topic)
             expect_prefix(mirrored, read_log(self.east, topic), f"the records of {topic} in the standby after the drill")
@@ -181,5 +190,23 @@ def the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback(
     scenario.fail_back()
 
 
+def a_cluster_that_has_lost_its_disks_becomes_the_standby_and_then_active(east: Cluster) -> None:
+    def write(cluster: Cluster) -> None:
+        written.extend(cluster.produce("letters", 10))
+
+    def start_applications(_: Step) -> None:
+        east.create_topic("letters", ASSIGNMENT)
+        write(east)
+
+    pair, written = StandbyPair(east), []
+    pair.create(start_applications)
+    pair.lose_east(lambda: east.produce("letters", 10))
+    pair.fail_over(lambda _: None, lambda _: write(pair.west))
+    pair.replace_east()
+    pair.switch_over(lambda _: write(pair.west), lambda _: write(east))
+    expect_equal(east.consume("letters"), written, "the records of the new cluster")
+
+
 if __name__ == "__main__":
-    run(the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback, all_need=["plain"])
+    run(the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback,
+        a_cluster_that_has_lost_its_disks_becomes_the_standby_and_then_active, all_need=["plain"])

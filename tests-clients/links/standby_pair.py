@@ -8,7 +8,6 @@ from collections.abc import Callable
 from firewall import Firewall
 from forwarder import Forwarder
 from guide import Guide, Step
-from harness.teardown import SET_ASIDE
 from nodes import CLIENT_PORT, Cluster
 from running_clients import session_timeout_keys
 
@@ -49,8 +48,6 @@ class StandbyPair:
 
     def fail_over(self, before: Action, restart_applications: Action) -> None:
         """East must be down."""
-        self.west.may_set_aside = True
-        self.west.expect_errors(*SET_ASIDE)
         self.guide.follow("Fail over", {
             "no client reaches east": before,
             "Point the bootstrap name at west": lambda _: self.point_name_at(self.west_firewall.address),
@@ -65,6 +62,15 @@ class StandbyPair:
                 node.wait_until_ready()
 
         self.guide.follow("Reverse the link", {"Start east": start_east})
+
+    def replace_east(self) -> None:
+        def start_empty(_: Step) -> None:
+            for node in self.east.nodes.values():
+                node.wipe_data()
+            self.east_firewall.open()
+            self.east.start_all()
+
+        self.guide.follow("Replace a lost cluster", {"Start a new cluster": start_empty})
 
     def switch_over(self, stop_applications: Action, start_applications: Action) -> None:
         self.guide.follow("Switch over", {
