@@ -73,7 +73,8 @@ impl Job {
         let uploader = kept.get_or_insert_with(new);
         uploader.skips_faults = self.source.has_no_intact_replica();
         // Retention in the bucket frees no disk, so a full one does not end its wait for the table.
-        uploader.held_from = self.source.log()?.table_position();
+        let log = self.source.log()?;
+        uploader.held_from = log.table_position().into_iter().chain(log.held_for_link()).min();
         uploader.retains_with_upload = self.work.retains;
         uploader.writer.retention = Some(self.policy.total);
         uploader.writer.earlier_retention = self.earlier_policy.map(|policy| policy.total);

@@ -133,6 +133,11 @@ impl Log {
         self.state().provisional_from()
     }
 
+    /// The offset from which the link lets neither retention nor compaction remove records.
+    pub fn held_for_link(&self) -> Option<Offset> {
+        self.state().held_for_link()
+    }
+
     /// The offset from which `read_committed` consumers get no records yet, if that is not simply the high watermark.
     pub fn stable_limit(&self) -> Option<Offset> {
         let state = self.state();
@@ -176,6 +181,12 @@ impl LogState {
 
     pub(crate) fn provisional_from(&self) -> Option<Offset> {
         self.link_rules().waits_for_point.then(|| self.recovery_point.max(Offset::ZERO))
+    }
+
+    /// A drill holds all records. Its own count for `retention.bytes`, and would push out the mirrored ones.
+    pub(crate) fn held_for_link(&self) -> Option<Offset> {
+        let is_drill = self.link_rules().promotion.is_some();
+        self.provisional_from().map(|from| if is_drill { Offset::ZERO } else { from })
     }
 
     fn promotion_offset(&self) -> Option<Offset> {

@@ -53,6 +53,6 @@ impl Log {
 impl LogState {
     pub(crate) fn held_from(&self) -> Option<Offset> {
         let for_table = (self.config().table_name_crc.is_some() && !self.is_hold_lifted).then_some(self.table_position);
-        for_table.into_iter().chain(self.provisional_from()).min()
+        for_table.into_iter().chain(self.held_for_link()).min()
     }
 }
