@@ -80,6 +80,8 @@ struct State {
     waiting_since: Option<Instant>,
     /// Since when some topic has been outside of the point for a repair or a reversal.
     copying_again_since: Option<Instant>,
+    /// When a query has last asked for a new point, which must come with the current configs and ACLs.
+    asked_at: Option<Instant>,
     /// The time for which queries have waited for a new point in vain.
     unanswered: Option<std::ops::Range<Instant>>,
     /// The recent sums of the lag, the oldest first.
@@ -197,6 +199,7 @@ impl Coordinator {
         let unanswered = self.state.lock().unanswered.take();
         let unanswered = unanswered.filter(|waited| called_at.since(waited.end) < FRESH_POINT_WAIT);
         let asked_at = unanswered.map_or(called_at, |waited| waited.start);
+        self.state.lock().asked_at = Some(asked_at);
 
         loop {
             self.reading_wanted.notify_one();

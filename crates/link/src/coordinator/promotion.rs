@@ -51,20 +51,37 @@ impl Coordinator {
             plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query.accepts_gap).await.err());
         }
 
-        // A topic's groups move with it.
-        let reads_chosen =
-            |id: &String| fresh.point.reading.groups.get(id).is_some_and(|it| it.offsets.keys().any(is_chosen));
-        let held = groups.iter().filter(|(_, state)| state.is_held()).map(|(id, _)| id);
-        let opened: BTreeSet<&String> =
-            held.filter(|id| is_whole || query.groups.contains(id) || reads_chosen(id)).collect_set();
-        plan.obstacles.extend(opened.iter().filter_map(|id| check_group(&fresh, &topics, id).err()));
-        plan.obstacles.truncate(OBSTACLES_MAX);
+        // A topic's groups move with it, unless they have offsets in a mirror that stays, which they may still read there.
+        let stays = |name: &&String| {
+            !is_chosen(name) && topics.get(*name).is_some_and(|(_, it)| it.state != TopicState::Promoted)
+        };
+        let mut opened = BTreeSet::new();
+        for id in groups.iter().filter(|(_, state)| state.is_held()).map(|(id, _)| id) {
+            let read = || fresh.point.reading.groups.get(id).into_iter().flat_map(|group| group.offsets.keys());
+            let (is_named, staying) = (is_whole || query.groups.contains(id), read().find(stays));
+            if !is_named && !read().any(is_chosen) {
+                continue;
+            }
 
+            plan.warnings.extend(staying.map(|topic| match is_named {
+                true => format!("The group {id:.200} also has offsets in {topic}, which are no longer copied."),
+                false => {
+                    format!("The group {id:.200} stays held, because it also has offsets in {topic}. --group opens it.")
+                }
+            }));
+            opened.extend((is_named || staying.is_none()).then_some(id));
+        }
+        plan.obstacles.extend(opened.iter().filter_map(|id| check_group(&fresh, &topics, id).err()));
+
+        // Nobody would report afterwards what was left behind.
         if is_whole {
             let mut omissions = self.state.lock().omissions.clone();
             omissions.orphans.clear();
-            plan.warnings = omissions.sentences(name);
+            plan.obstacles.extend(omissions.sentences(name));
         }
+        plan.obstacles.truncate(OBSTACLES_MAX);
+        plan.warnings.truncate(OBSTACLES_MAX);
+
         let topics = chosen.iter().map(|(name, (_, linked))| version_of(name, linked)).collect();
         plan.change = LinkChange::Promote { topics, groups: opened.into_iter().cloned().collect(), is_whole };
         Ok(plan)

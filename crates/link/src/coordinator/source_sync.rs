@@ -50,7 +50,8 @@ pub(super) struct Omissions {
 impl SourceSync {
     pub async fn follow(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
         let now = coordinator.context().now();
-        let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL);
+        let asked_at = coordinator.state.lock().asked_at;
+        let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL || Some(at) <= asked_at);
 
         self.find_orphans(coordinator, reading).await?;
         self.follow_topics(coordinator, reading, is_due).await?;

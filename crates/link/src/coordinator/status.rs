@@ -15,7 +15,7 @@ use super::point::{Point, partitions_of};
 use super::{Coordinator, LinkedTopics, Reports, State};
 use crate::context::{Context, some_of};
 
-/// A recovery point of this age is a problem.
+/// A recovery point of this age is a problem. The status tells sooner what it waits for.
 const POINT_AGE_MAX: Duration = Duration::from_secs(60);
 /// Health tells of a failure that has lasted this long, which no election or restart does. The status tells sooner.
 const HEALTH_GRACE: Duration = Duration::from_secs(15);
@@ -188,7 +188,8 @@ impl Coordinator {
         // A new coordinator needs a moment to find out why the point is old.
         let coordinated_for = now.since(self.started_at);
         let age = self.point_age(state).unwrap_or(coordinated_for);
-        if age > POINT_AGE_MAX && coordinated_for >= grace {
+        let age_max = if grace < HEALTH_GRACE { HEALTH_GRACE } else { POINT_AGE_MAX };
+        if age > age_max && coordinated_for >= grace {
             let text =
                 format!("the recovery point of the link {name} is {} s old, because {}", age.as_secs(), state.stall());
             notices.push(Notice::new(Code::LinkBehind, text));
@@ -237,7 +238,7 @@ impl Coordinator {
         let remedy = match self.link.is_atomic() && self.link.phase == Phase::Promoted {
             true => format!("run `ottla link reverse {name}` there, which sets them aside"),
             false => format!(
-                "move its producers, copy the records from the offsets in `ottla link status {name}` on, and delete the link"
+                "move its producers, copy the records from the offsets in `ottla link status {name} -o json` on, and delete the link"
             ),
         };
         (!written.is_empty())

@@ -87,7 +87,10 @@ pub async fn plan(
     let not_promoted = versions.keys().map(|name| {
         format!("The other cluster has not promoted the topic {name}. It keeps its records here, as a stopped mirror.")
     });
-    let warnings = not_demoted.chain(not_promoted).collect();
+    let what = if side.settings.copies_acls { "The topic configs and the ACLs" } else { "The topic configs" };
+    let overwritten =
+        format!("{what} here become those of the other cluster. Repeat there any change that it has missed.");
+    let warnings = not_demoted.chain(not_promoted).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
     let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
     Ok(TruncationPlan { change, set_aside, warnings })
 }

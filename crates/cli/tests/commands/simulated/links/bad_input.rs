@@ -143,6 +143,7 @@ fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
     with_sites(1, &[], async |source, standby| {
         source.ok("topic create orders -p 1").await;
         source.write("orders", 0, "first-life").await;
+        source.ok("group seek readers --to 1 --topic orders").await;
         standby.create_link().await;
         standby.expect("link repair dr orders", 1, "has not stopped").await;
 
@@ -158,6 +159,7 @@ fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
         standby.ok("link repair dr orders").await;
         assert_mirrored(&source, &standby, "orders").await;
         assert!(has_set_aside(&standby.hosts[&1], b"first-life"));
+        assert_eq!(standby.offsets("readers").await, json!([0]), "the group would skip a record of the new topic");
     });
 }
 
@@ -245,7 +247,10 @@ fn a_topic_or_a_group_that_exists_is_reported_and_left_alone() {
         standby.expect("link create dr", 0, "will not mirror orders").await;
         standby.until_finding("link-incomplete", &["orders", "--exclude-topics"]).await;
         standby.until_finding("link-incomplete", &["readers"]).await;
-        standby.expect("link promote dr", 0, "a topic of that name exists here").await;
+        standby.expect("link failover dr --dry-run", 0, "a topic of that name exists here").await;
+        standby.expect("link promote dr --wait 5s", 11, "a topic of that name exists here").await;
+        standby.ok("link alter dr --exclude-topics orders --exclude-groups readers").await;
+        standby.ok("link promote dr").await;
         assert_eq!(standby.records("orders").await, "0@0:local");
         assert_eq!(standby.offsets("readers").await, json!([1]));
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::sites::{assert_mirrored, disconnect, expect_set_aside, has_set_aside, with_sites};
+use super::sites::{AUTHORIZER, assert_mirrored, disconnect, expect_set_aside, has_set_aside, with_sites};
 use crate::simulated::cluster::{Cluster, User};
 
 /// Gives `east` a topic, a group and a schema, and makes `west` its standby.
@@ -32,6 +32,7 @@ fn a_failover_aborts_open_transactions_and_the_failback_sets_the_lost_tail_aside
         open.commit_transaction().await.unwrap();
         east.write("orders", 1, "lost lost").await;
         east.ok("group seek readers --to end").await;
+        east.ok("group seek newcomers --to end --topic orders").await;
         west.expect("link promote dr --wait 5s", 11, "no current recovery point").await;
         west.expect("link failover dr --dry-run", 0, "The recovery point is").await;
         assert_eq!(west.phase().await, "mirroring");
@@ -60,6 +61,7 @@ fn a_failover_aborts_open_transactions_and_the_failback_sets_the_lost_tail_aside
         assert!(east.hosts.values().all(|host| has_set_aside(host, b"lost")));
         assert_mirrored(&west, &east, "orders").await;
         assert_eq!(east.offsets("readers").await, json!([1, 1]));
+        assert_eq!(east.offsets("newcomers").await, json!([3, 1]), "only the former source has this group");
 
         east.expect(&switchover_from(&west), 0, "No record is set aside").await;
         east.write("orders", 1, "home").await;
@@ -184,5 +186,51 @@ fn a_drill_is_undone_also_by_a_real_failover() {
         assert_eq!(west.records("orders").await, "0@0:a 0@1:b 0@2:d 1@0:c");
         assert_eq!(west.offsets("readers").await, json!([1, 1]));
         west.write("orders", 1, "e").await;
+    });
+}
+
+#[test]
+fn a_drill_costs_no_mirrored_record_and_leaves_no_offset_of_a_new_group() {
+    with_sites(1, &["log.retention.check.interval.ms=1000"], async |east, west| {
+        east.ok("topic create sized -p 1 --set retention.bytes=1000 --set segment.ms=1000").await;
+        east.write("sized", 0, "a b").await;
+        west.create_link().await;
+
+        west.ok("link drill start dr").await;
+        for _ in 0..3 {
+            west.sleep(2).await;
+            west.write("sized", 0, &"x".repeat(2000)).await;
+        }
+        west.ok("group seek testers --to end --topic sized").await;
+        west.sleep(40).await;
+        west.ok("link drill stop dr").await;
+
+        east.ok("group seek testers --to 1 --topic sized").await;
+        assert_mirrored(&east, &west, "sized").await;
+        assert_eq!(west.records("sized").await, "0@0:a 0@1:b");
+        assert_eq!(west.offsets("testers").await, json!([1]));
+    });
+}
+
+#[test]
+fn a_switchover_takes_the_last_changes_of_configs_and_acls() {
+    with_sites(1, &AUTHORIZER, async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.ok("acl add --allow User:former --topic orders --operation read").await;
+        west.ok("link create dr --acls").await;
+        west.catch_up().await;
+
+        east.ok("acl add --allow User:new --topic orders --operation read").await;
+        east.ok("acl remove --allow User:former --topic orders --operation read").await;
+        east.ok("topic alter orders --set retention.ms=-1").await;
+        let acls = east.json("acl list").await;
+        west.expect(&switchover_from(&east), 0, "the switchover is done").await;
+
+        east.catch_up().await;
+        for cluster in [&west, &east] {
+            assert_eq!(cluster.json("acl list").await, acls);
+            let described = cluster.json("topic describe orders").await.to_string();
+            assert!(described.contains("\"-1\""), "{described}");
+        }
     });
 }
