@@ -55,7 +55,7 @@ const LATE: PartitionName = PartitionName(SPECIAL, 0);
 const PLACES: [PartitionName; 9] = [PLAIN, MIXED, INPUT, TRANSACTIONAL, OUTPUTS[0], OUTPUTS[1], COMPACTED, IDLE, LATE];
 
 /// Every wait ends within this time, which covers the faults of a transition and the recovery from them.
-const WAIT_MAX: Duration = Duration::from_secs(150);
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// One of the two clusters. East is the first source.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

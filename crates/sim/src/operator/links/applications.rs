@@ -1,6 +1,8 @@
 //! Runs applications as tasks, each in the cluster that the operator has pointed it to.
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use env::sim::{SeededRng, World};
 
@@ -11,6 +13,9 @@ use crate::operator::EventLog;
 use crate::operator::hosts::Hosts;
 use crate::operator::tiering::workloads::Attempt;
 
+/// The applications pause this many times as long while no transition is near, which keeps a seed fast.
+const SLOWDOWN: u32 = 8;
+
 /// A set of applications. Clones share their state.
 #[derive(Clone)]
 pub struct Applications {
@@ -19,6 +24,8 @@ pub struct Applications {
     history: History,
     event_log: EventLog,
     state: Arc<Mutex<State>>,
+    /// Until this instant the applications of all sets work at full speed.
+    busy_until_ns: Arc<AtomicU64>,
 }
 
 pub trait Application: Send + 'static {
@@ -60,12 +67,12 @@ struct Task {
 impl Applications {
     pub fn new(world: &World, hosts: [Hosts; 2], history: &History, event_log: &EventLog) -> Self {
         let (world, history, event_log) = (world.clone(), history.clone(), event_log.clone());
-        Self { world, hosts, history, event_log, state: Arc::default() }
+        Self { world, hosts, history, event_log, state: Arc::default(), busy_until_ns: Arc::default() }
     }
 
     /// Makes an empty set for the same clusters.
     pub fn another(&self, history: &History) -> Self {
-        Self::new(&self.world, self.hosts.clone(), history, &self.event_log)
+        Self { history: history.clone(), state: Arc::default(), ..self.clone() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -97,7 +104,13 @@ impl Applications {
                     task.last_error = why;
                 }
             }
-            context.client.pause(application.pause_ms()).await;
+
+            for _ in 0..SLOWDOWN {
+                context.client.pause(application.pause_ms()).await;
+                if self.world.now().0 < self.busy_until_ns.load(Ordering::Relaxed) || self.state().is_paused {
+                    break;
+                }
+            }
         }
     }
 
@@ -108,6 +121,11 @@ impl Applications {
         task.is_idle = *is_paused && is_finished && task.site == task.destination;
         task.site = task.destination;
         (!task.is_idle).then_some(task.site)
+    }
+
+    /// Lets all applications work at full speed for this long.
+    pub fn hurry(&self, span: Duration) {
+        self.busy_until_ns.store((self.world.now() + span).0, Ordering::Relaxed);
     }
 
     pub fn count(&self) -> usize {

@@ -51,7 +51,10 @@ impl Scenario {
 
         self.check_cluster(self.active, Survival::Acknowledged).await?;
         let copy = self.read_cluster(self.active).await?;
-        copy.check_positions(&self.history.state())
+        let mut state = self.history.state();
+        copy.check_points(&state)?;
+        state.points.clear();
+        copy.check_positions(&state)
     }
 
     pub(super) async fn pause_applications(&mut self) -> Result<(), Failure> {
@@ -80,7 +83,8 @@ impl Scenario {
         self.pause_applications().await?;
         for site in Site::BOTH {
             self.operators[site as usize].until_healthy().await?;
-            self.command(site, "cluster health").await?;
+            within!(self, WAIT_MAX, self.attempt(site, "cluster health").await.or_else(excuse_set_aside))
+                .map_err(|output| Failure::new("health fails without a fault", format!("{site:?}: {output}")))?;
             self.operators[site as usize].compare_replicas()?;
             self.hosts(site).check_cluster_ids()?;
         }
@@ -101,6 +105,14 @@ impl Scenario {
         within!(self, WAIT_MAX, ClusterCopy::read(&mut client).await)
             .map_err(|why| Failure::new("a cluster cannot be read to its end", format!("{site:?}: {why}")))
     }
+}
+
+/// Health warns of the records that a failover, a drill or a reversal has set aside, until the operator removes them.
+fn excuse_set_aside(output: String) -> Result<(), String> {
+    let findings: Vec<&str> =
+        output.lines().filter(|it| it.starts_with("error") || it.starts_with("warning")).collect();
+    let is_excused = !findings.is_empty() && findings.iter().all(|line| line.contains("[records-set-aside]"));
+    if is_excused { Ok(()) } else { Err(output) }
 }
 
 /// The prober is a producer that waits at a mirror.
@@ -161,17 +173,17 @@ impl ClusterCopy {
     }
 
     /// Whether the record is at its offset, unless compaction or a purge may have removed it.
-    fn has_record(&self, id: u64, known: &KnownRecord) -> bool {
+    fn has_record(&self, id: u64, known: &KnownRecord, history: &HistoryState) -> bool {
         self.logs.get(&known.place).is_some_and(|log| match log.records.get(&known.offset) {
             Some(found) => *found == id,
             None if known.place == COMPACTED => log.has_key_from(known.offset, id),
-            None => known.place == INPUT && known.offset < log.offsets.start,
+            None => known.place == INPUT && known.offset < history.purged_below,
         })
     }
 
     fn check_records(&self, history: &HistoryState, required: Survival) -> Result<(), Failure> {
         for (id, known) in history.records.iter().filter(|(_, known)| known.survival >= required) {
-            if !self.has_record(*id, known) {
+            if !self.has_record(*id, known, history) {
                 let kind = match known.survival {
                     Survival::Mirrored => "a record that the standby has served is lost",
                     _ => "an acknowledged record is lost",
@@ -207,8 +219,9 @@ impl ClusterCopy {
                     continue;
                 }
 
-                let is_whole = written.iter().all(|(record, known)| self.has_record(*record, known));
-                let kept = log.offsets.start.clamp(range.start, range.end)..range.end;
+                let is_whole = written.iter().all(|(record, known)| self.has_record(*record, known, history));
+                let purged_below = if input == INPUT { history.purged_below } else { 0 };
+                let kept = purged_below.clamp(range.start, range.end)..range.end;
                 match () {
                     () if !is_whole => return fail("a transaction is torn"),
                     () if consumed_end.is_some_and(|end| end != range.start) => {
@@ -240,6 +253,27 @@ impl ClusterCopy {
             if let Some(offset) = self.offsets[group].filter(|offset| *offset > end) {
                 let details = format!("{group} has {offset}, and {place} ends at {end}");
                 return Err(Failure::new("an offset is beyond its partition", details));
+            }
+        }
+        Ok(())
+    }
+
+    /// A failover to any of the recovery points must have left each transaction whole or absent. Only a few of them get one.
+    fn check_points(&self, history: &HistoryState) -> Result<(), Failure> {
+        for (id, transaction) in history.transactions.range(history.torn_below..) {
+            let marker_of = |(record, known): &(u64, KnownRecord)| {
+                let log = self.logs.get(&known.place).filter(|log| log.records.get(&known.offset) == Some(record))?;
+                Some((known.place, log.commit_marker_after(transaction.producer_id, known.offset)?))
+            };
+            let markers: Vec<_> = transaction.written_before_commit.iter().flatten().filter_map(marker_of).collect();
+
+            for point in &history.points {
+                let is_below = |(place, marker): &(PartitionName, i64)| Some(marker < point.get(place)?);
+                let sides: Vec<bool> = markers.iter().filter_map(is_below).collect();
+                if sides.contains(&true) && sides.contains(&false) {
+                    let details = format!("transaction {id} has the markers {markers:?}, and the point is {point:?}");
+                    return Err(Failure::new("a recovery point tears a transaction", details));
+                }
             }
         }
         Ok(())

@@ -17,6 +17,7 @@ impl Scenario {
 
     /// Like [`Self::command`], but the first attempt may be killed.
     pub(super) async fn change(&mut self, site: Site, arguments: &str) -> Result<(), Failure> {
+        self.applications.hurry(Duration::from_secs(2));
         if !self.plan.is_calm && self.chance.happens(0.3) {
             let span = short_span(&mut self.chance);
             tokio::select! { biased;

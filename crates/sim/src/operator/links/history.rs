@@ -27,6 +27,8 @@ pub struct HistoryState {
     pub transactions: BTreeMap<u64, Transaction>,
     /// The transactions below this id may be torn, by a failover that had no recovery point for all topics.
     pub torn_below: u64,
+    /// The highest offset up to which a processor has asked to delete its input. A mirror skips what it has missed of that.
+    pub purged_below: i64,
     /// The last offset whose OffsetCommit was acknowledged, unless a failover may have lost it.
     pub plain_commit: Option<i64>,
     /// The offsets whose OffsetCommit had no response, and may take effect at any time.
@@ -35,6 +37,8 @@ pub struct HistoryState {
     pub consumed: BTreeMap<PartitionName, (i64, BTreeMap<i64, u64>)>,
     /// The schema of each id that a registry has given out, and whether it must survive.
     pub schemas: BTreeMap<i64, (u64, Survival)>,
+    /// The high watermarks of the recovery points that the standby has shown since the applications were last checked.
+    pub points: BTreeSet<BTreeMap<PartitionName, i64>>,
     /// The cluster that has failed, and whose acknowledgements count for nothing until it is a mirror.
     pub lost_site: Option<Site>,
     /// The cluster whose committed reads no transition may undo.
@@ -62,6 +66,7 @@ pub enum Survival {
 /// One transaction of a processor.
 pub struct Transaction {
     pub group: &'static str,
+    pub producer_id: i64,
     /// The offsets of the input that it has consumed. It commits their end as its group's offset.
     pub input_offsets: Range<i64>,
     pub inputs: BTreeMap<i64, u64>,
@@ -114,6 +119,11 @@ impl History {
         if known.offset != record.offset {
             self.fail("a record has two offsets", format!("record {id} was {known:?}, and in {site:?} is {record:?}"));
         }
+    }
+
+    pub fn note_purge(&self, offset: i64) {
+        let mut state = self.state();
+        state.purged_below = state.purged_below.max(offset);
     }
 
     /// Forgets what only the active cluster has, since that fails.

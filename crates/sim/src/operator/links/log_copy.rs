@@ -1,5 +1,5 @@
 //! What a `read_committed` consumer gets from a range of a partition, and the comparison of a mirror with its source.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use protocol::Records;
@@ -17,6 +17,8 @@ pub struct LogCopy {
     pub last_epoch: Option<i32>,
     /// The CRC of each batch by its base offset, also of markers and of aborted batches.
     checksums: BTreeMap<i64, u32>,
+    /// The producer id and the offset of each commit marker.
+    commit_markers: BTreeSet<(i64, i64)>,
     /// The id of each committed record by its offset.
     pub records: BTreeMap<i64, u64>,
 }
@@ -48,7 +50,11 @@ impl LogCopy {
             copy.offsets.end = batch.next_offset().value();
             copy.last_epoch = Some(batch.partition_leader_epoch().value());
             copy.checksums.insert(batch.base_offset().value(), batch.crc());
-            if filter.classify(&batch) != BatchClass::Data {
+            let class = filter.classify(&batch);
+            if class == BatchClass::CommitMarker {
+                copy.commit_markers.insert((batch.producer_id().value(), batch.base_offset().value()));
+            }
+            if class != BatchClass::Data {
                 continue;
             }
 
@@ -70,7 +76,13 @@ impl LogCopy {
         self.offsets.end = next.offsets.end;
         self.last_stable_offset = next.last_stable_offset;
         self.checksums.extend(next.checksums);
+        self.commit_markers.extend(next.commit_markers);
         self.records.extend(next.records);
+    }
+
+    /// The offset of the marker that has committed this producer's record.
+    pub fn commit_marker_after(&self, producer_id: i64, offset: i64) -> Option<i64> {
+        self.commit_markers.range((producer_id, offset)..(producer_id, i64::MAX)).next().map(|(_, marker)| *marker)
     }
 
     /// Whether a record from `offset` on has the key of this record, so that compaction may have removed the latter.
@@ -78,9 +90,11 @@ impl LogCopy {
         self.records.range(offset..).any(|(_, other)| key_of(*other) == key_of(record_id))
     }
 
-    /// Compares a mirror with its source. Each cluster compacts in its own time.
+    /// Compares a mirror with its source. Each cluster compacts in its own time. A former source may have deleted more
+    /// than the promoted cluster, since log starts are copied with a delay.
     pub fn compare(&self, source: &Self, is_compacted: bool) -> Result<(), String> {
-        if self.offsets != source.offsets {
+        let start = self.offsets.start;
+        if start < source.offsets.start || self.offsets.end != source.offsets.end {
             return Err(format!("the mirror has {:?}, and the source has {:?}", self.offsets, source.offsets));
         }
 
@@ -89,12 +103,12 @@ impl LogCopy {
                 Some(found) => found == *id,
                 None => is_compacted && other.has_key_from(**offset, **id),
             };
-            if let Some((offset, _)) = one.records.iter().find(|record| !is_kept(record)) {
+            if let Some((offset, _)) = one.records.range(start..).find(|record| !is_kept(record)) {
                 let (mirrored, original) = (self.records.get(offset), source.records.get(offset));
                 return Err(format!("at {offset} the mirror has the record {mirrored:?}, and the source {original:?}"));
             }
         }
-        match is_compacted || self.checksums == source.checksums {
+        match is_compacted || self.checksums.range(start..).eq(source.checksums.range(start..)) {
             true => Ok(()),
             false => Err("the committed records are equal, but not all batches".to_owned()),
         }

@@ -104,6 +104,7 @@ impl Processor {
         let position = running.position;
         self.running = Some(running);
         if has_committed && self.purges_input && context.client.chance.happens(0.2) {
+            context.history.note_purge(position);
             self.purge(&mut context.client, position).await?;
             context.event_log.count("DeleteRecords", 1);
         }
@@ -137,6 +138,7 @@ impl Processor {
         let id = history.next_id();
         let transaction = Transaction {
             group: self.group,
+            producer_id: running.session.id,
             input_offsets: input.offsets.clone(),
             inputs: input.records,
             outputs: outputs.clone(),

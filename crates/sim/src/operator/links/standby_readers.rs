@@ -100,6 +100,7 @@ async fn probe(context: &mut Context) -> Result<Option<(&'static str, String)>, 
     // The link's reserved group has the high watermarks of the recovery point as its offsets.
     let reserved = format!("{RESERVED_PREFIX}{LINK}");
     let point = client.committed_offsets(&reserved).await?;
+    history.state().points.insert(point.clone());
     for (group, place) in GROUPS {
         let Some(offset) = client.committed_offset(group).await? else { continue };
         let end = client.list_offset(place, LATEST).await?;

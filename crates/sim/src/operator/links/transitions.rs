@@ -1,4 +1,6 @@
 //! What the operator does to the link and to the applications, and the checks that belong to each transition.
+use std::time::Duration;
+
 use env::BoxFuture;
 use private_api::links::{Phase, TopicState};
 
@@ -27,6 +29,7 @@ impl Scenario {
     }
 
     pub(super) async fn make_transition(&mut self, transition: Transition) -> Result<(), Failure> {
+        self.applications.hurry(Duration::from_secs(4));
         self.pause(0..3_000).await;
         match transition {
             Transition::Mirroring => Box::pin(self.mirror()).await,
@@ -102,6 +105,10 @@ impl Scenario {
         within!(self, WAIT_MAX, self.attempt(source, &line).await.or_else(|output| self.unless_open(source, output)))
             .map_err(|output| Failure::new("a command fails", format!("{line}\n{output}")))?;
         faults.until_over().await;
+
+        if self.plan.has(Feature::Registry) {
+            self.command(source, "schema claim --yes").await?;
+        }
         Ok(())
     }
 
@@ -152,7 +159,8 @@ impl Scenario {
         if self.chance.happens(0.6) {
             self.note("fault: some routes between the clusters are cut", "");
             self.network().cut_partly(&mut self.chance);
-            self.pause(0..5_000).await;
+            self.applications.hurry(Duration::from_secs(4));
+            self.pause(0..4_000).await;
         }
 
         // A source that is only cut off goes on acknowledging records.
@@ -189,6 +197,8 @@ impl Scenario {
         self.network().heal();
         source.all().into_iter().filter(|_| !has_power).for_each(|node| source.start(node));
         self.delete_unmirrored_topic().await?;
+        // The former source may have uploaded its lost tail, and its link must end that conflict.
+        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
         self.reverse().await
     }
 
@@ -278,7 +288,8 @@ impl Scenario {
         self.operators[self.active as usize].until_healthy().await?;
         self.applications = self.applications.another(&self.history);
         self.start_applications();
-        self.pause(0..15_000).await;
+        self.applications.hurry(Duration::from_secs(8));
+        self.pause(0..12_000).await;
 
         let faults = self.begin_faults(&[standby]);
         self.network().heal();
