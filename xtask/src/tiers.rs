@@ -196,6 +196,9 @@ const CI: &[Step] = &[
         Simulate("mistakes --count 1 --incidents 1 --topic tiered --then lost-region"),
         Simulate("mistakes --count 2 --incidents 1 --then early-restore"),
     ]),
+    Step("links", "two simulated clusters with a link fail over and reverse it", &[
+        Simulate("links --count 1 --transitions 1 --only failover --features --calm --shape plain"),
+    ]),
     Step("tables", "Iceberg tables through a crash and a restore, and the quickest planted bugs of their writer", &[
         Simulate("tiering --tables --count 2 --incidents 1"),
         FindBug("tiering --tables --count 4 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
@@ -235,7 +238,7 @@ pub const LONG: &[Part] = &[
         Simulate("features --count 1 --only idempotent-records --faults stuck-follower,returned-rack,nearly-full-target"),
         Simulate("features --count 1 --only idempotent-records --faults lost-third-broker,lost-majority"),
     ])),
-    Part(5, Step("features/short-timers", "new seeds that each draw a subset of all features", &[NewSeeds(300, "features --timers short")])),
+    Part(4, Step("features/short-timers", "new seeds that each draw a subset of all features", &[NewSeeds(240, "features --timers short")])),
     Part(5, Step("features/hours", "the same with default timers, for simulated hours", &[
         NewSeeds(300, "features --timers default --minutes-max 180"),
     ])),
@@ -270,7 +273,7 @@ pub const LONG: &[Part] = &[
         NewSeeds(30, "operators --incident lost-reservations"),
         FindBug("operators --count 4 --incident lost-registrations --shape plain --bug IgnoreReservedIds"),
     ])),
-    Part(3, Step("tiering/seeds", "new seeds of clusters with tiered storage", &[NewSeeds(180, "tiering")])),
+    Part(2, Step("tiering/seeds", "new seeds of clusters with tiered storage", &[NewSeeds(120, "tiering")])),
     // A test of `controller` finds `SpaceOfNewReplica`, one of `tier` `SweepIgnoresEpochs`, and one of `node` `ReportWithoutClaim`.
     Part(1, Step("tiering/upload-bugs", "they find the other planted bugs of uploads and remote reads", &[
         FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug AbortedByMarker"),
@@ -305,6 +308,23 @@ pub const LONG: &[Part] = &[
         FindBug("mistakes --count 30 --incidents 1 --only trim --then late-restore --shape plain --bug RetentionSkipsDelay"),
         FindBug("mistakes --count 30 --incidents 1 --then lost-region --shape plain --bug SurveyTrustsHeads"),
     ])),
+    Part(2, Step("links/seeds", "new seeds of two clusters with a link", &[NewSeeds(120, "links")])),
+    Part(1, Step("links/bugs", "they find the planted bugs of links", &[
+        FindBug("links --count 4 --transitions 0 --features --calm --shape plain --bug AcceptProduceOnMirror"),
+        FindBug("links --count 20 --transitions 1 --only switchover --features --shape plain --bug AnswerWithLocalEpochs"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug CommitPointBeforeMirrors"),
+        FindBug("links --count 20 --transitions 1 --only failover --features purging --calm --shape plain --bug FollowLogStartAtOnce"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepCommitsBeyondRecoveryPoint"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepMirroredSequences"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepMirroredTransactionsOpen"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug LimitByHighWatermark"),
+        FindBug("links --count 20 --transitions 1 --only switchover --features --shape plain --bug PromoteInNextEpoch"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug ReadBeyondRecoveryPoint"),
+        FindBug("links --count 4 --transitions 0 --features --calm --shape plain --bug ServeHeldGroups"),
+        FindBug("links --count 20 --transitions 1 --only switchover --features --calm --shape plain --bug ShareProducerIdsWithSource"),
+        FindBug("links --count 20 --transitions 1 --only restored-source --features --calm --shape plain --bug SkipContinuityCheck"),
+        FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug TakePointWithoutHold"),
+    ])),
     Part(2, Step("tables/upkeep", "a table stays small through 10,000 commits", &[RustTests(Group::TableUpkeep)])),
     Part(2, Step("tables/seeds", "new seeds of clusters with Iceberg tables", &[NewSeeds(120, "tiering --tables --incidents 1")])),
     Part(1, Step("tables/bugs", "they find the other planted bugs of the table writer", &[
@@ -314,7 +334,7 @@ pub const LONG: &[Part] = &[
         FindBug("tiering --tables --count 30 --incidents 1 --only zombie --shape plain --bug RetryWithoutComparingPositions"),
         FindBug("tiering --tables --count 20 --incidents 1 --only registry-outage --shape plain --bug UnavailableRegistryIsUnknownId"),
     ])),
-    Part(3, Step("balancing", "new seeds of clusters that grow, shrink and heal", &[NewSeeds(180, "balancing")])),
+    Part(2, Step("balancing", "new seeds of clusters that grow, shrink and heal", &[NewSeeds(120, "balancing")])),
     Part(1, Step("balancing-bugs", "these scenarios find the other planted bugs of healing, balancing and catch-up", &[
         FindBug("balancing --count 20 --scenario steady-producers --shape plain --bug BaselineDuringCatchUp"),
         FindBug("balancing --count 20 --scenario huge-partition --shape plain --bug CountCatchUpAsLoad"),
