@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::{CallError, Client, Cluster, Purpose, Topics};
 use env::join::BoxedFuture;
+use metadata::links::Selection;
 use metadata::{GROUP_METADATA_TOPIC, Resource, TRANSACTION_STATE_TOPIC};
 use private_api::health_codes::Severity;
 use private_api::links::{
@@ -328,6 +329,8 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
 
     (query.topics, query.groups) = (settings.topics.clone(), settings.groups.clone());
     let reading = source.ask(&query).await?.map_err(|failure| failure.message)?;
+    check_nothing_hidden(&source, &settings, &reading).await?;
+
     let promoted = reading.topics.iter().filter_map(|(name, topic)| Some((name, topic, topic.promoted_ms?)));
     let topics = promoted.map(|(name, topic, promoted_ms)| {
         Ok(PromotedTopic {
@@ -352,6 +355,26 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
         },
         settings,
     })
+}
+
+/// A topic that the other cluster hides from the link would pass for one that it has not promoted.
+async fn check_nothing_hidden(source: &Source, settings: &LinkSettings, reading: &SourceReading) -> Result<(), String> {
+    let (image, selection) = (source.context.image(), Selection::of(&settings.topics));
+    let missing =
+        image.topics.iter().filter(|it| selection.has_topic(&it.name) && !reading.topics.contains_key(&*it.name));
+    let names: Vec<String> = missing.map(|topic| topic.name.to_string()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let (_, cluster) =
+        source.metadata(Topics::Named { names: &names, create: false }, Some(&reading.cluster_id)).await?;
+    let hidden =
+        some_of(cluster.topics.iter().filter(|it| it.error == ErrorCode::TopicAuthorizationFailed).map(|it| &it.name));
+    match hidden.is_empty() {
+        true => Ok(()),
+        false => Err(format!("the other cluster hides {hidden} from the link; give it Read and DescribeConfigs there")),
+    }
 }
 
 /// A partition that was added after the promotion has only records of its own cluster.
