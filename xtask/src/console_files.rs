@@ -44,7 +44,7 @@ pub fn check(root: &Path, findings: &mut String) -> Result<(), String> {
 
 fn check_vendored(place: &Path, text: &str, list: &str, findings: &mut String) {
     let name = format!("| `{}` |", place.file_name().unwrap_or_default().display());
-    let hash = format!("{:x}", Sha256::digest(text));
+    let hash: String = Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect();
     if !list.lines().any(|row| row.starts_with(&name) && row.contains(&hash)) {
         let _ = writeln!(
             findings,

@@ -56,7 +56,7 @@ pub struct Partition {
     pub index: i32,
     /// The replicas in the order of the assignment, so the first is the preferred leader. During a reassignment these
     /// are both the old and the new ones.
-    pub replicas: SmallVec<[Replica; 3]>,
+    pub replicas: SmallVec<Replica, 3>,
     pub leader: Option<i32>,
     /// The space that one replica takes.
     pub size_bytes: u64,

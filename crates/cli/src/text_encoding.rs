@@ -7,7 +7,7 @@ pub const MARK: &[u8] = b"\xef\xbb\xbf";
 /// Decodes a text file. Error messages refer to the file as `what`.
 pub fn decode(bytes: &[u8], what: &str) -> Result<String, Failure> {
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let units: Vec<u16> = bytes.as_chunks::<2>().0.iter().map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16(&units).map_err(|_| Failure::new(format!("{what} begins like UTF-16 but is not valid")))
     };
     match bytes {

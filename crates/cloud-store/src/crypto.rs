@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use env::Tls;
 use env::tls::Secret;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use object_store::client::{CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, Signer, SigningAlgorithm};
 use object_store::{Error, Result};
 use sha2::{Digest, Sha256};

@@ -117,7 +117,7 @@ impl MetadataBackup {
             let mut records = Vec::new();
             put_records(&mut records, secrets);
             let payload = Payload { msg: &records, aad: name.as_bytes() };
-            let encrypted = cipher(key).encrypt(XNonce::from_slice(&nonce), payload);
+            let encrypted = cipher(key).encrypt(&XNonce::from(nonce), payload);
             [&nonce[..], &encrypted.expect("the records are far below the cipher's limit")].concat()
         });
         let mut bytes = envelope::begin(MAGIC, name);
@@ -134,8 +134,8 @@ impl MetadataBackup {
         let position = OffsetAndEpoch { offset: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) };
         let mut missing: Vec<String> = serde_json::from_slice(take_field(&mut fields)?)?;
         let (encrypted, mut secrets) = (take_field(&mut fields)?, Vec::new());
-        if let (Some(key), Some((nonce, msg))) = (key, encrypted.split_at_checked(NONCE_BYTES)) {
-            let decrypted = cipher(key).decrypt(XNonce::from_slice(nonce), Payload { msg, aad: name.as_bytes() });
+        if let (Some(key), Some((nonce, msg))) = (key, encrypted.split_first_chunk::<NONCE_BYTES>()) {
+            let decrypted = cipher(key).decrypt(&XNonce::from(*nonce), Payload { msg, aad: name.as_bytes() });
             let wrong_key = "it has another ottla.backup.key. Set that key, or none to do without the secrets";
             secrets = decrypted.map_err(|_| wrong_key)?;
             missing.clear();

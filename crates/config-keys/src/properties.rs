@@ -19,7 +19,7 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Entry>, BadEscape> {
     // Strips the UTF-8 byte order mark that Windows editors add.
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = bytes.as_chunks::<2>().0.iter().map(|pair| unit(*pair));
         char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
     };
     let text = match (bytes, str::from_utf8(bytes)) {

@@ -64,9 +64,9 @@ struct Produced {
     timeout: Duration,
     response: ProduceResponse,
     /// The appended batches that wait for their acks, in the same order as `places`.
-    waits: SmallVec<[PendingAppend; 1]>,
+    waits: SmallVec<PendingAppend, 1>,
     /// For each entry of `waits`, the indexes of its topic and its partition in the response.
-    places: SmallVec<[(usize, usize); 1]>,
+    places: SmallVec<(usize, usize), 1>,
 }
 
 impl Produced {
@@ -85,7 +85,7 @@ impl Produced {
 }
 
 async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Produced) -> Result<(), Close> {
-    let topics: SmallVec<[TopicProduceDataView<'_>; 1]> = request.topic_data.iter().collect();
+    let topics: SmallVec<TopicProduceDataView<'_>, 1> = request.topic_data.iter().collect();
     let verified = match topics.iter().any(transaction_verification::is_of_transaction) {
         // Verification is boxed to keep this future small, since most requests are not transactional.
         true => Box::pin(transaction_verification::verify(call, request, &topics)).await,

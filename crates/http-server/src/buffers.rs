@@ -41,7 +41,8 @@ impl Buffers {
 
     /// Charges the room for a request body, unless that would exceed the limit.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
-        Some(self.charge(bytes)).filter(|_| !self.is_over_limit())
+        let charge = self.charge(bytes);
+        (!self.is_over_limit()).then_some(charge)
     }
 
     /// Waits until the limit has room for `bytes`, behind those who began to wait earlier, and charges them. The caller

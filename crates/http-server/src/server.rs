@@ -38,7 +38,7 @@ pub struct HttpListener {
 pub async fn serve(env: Env, listener: HttpListener, open: Open) {
     let HttpListener { mut socket, connections_max } = listener;
     let connections = Arc::new(Connections::default());
-    for id in 0.. {
+    for id in 0..=u64::MAX {
         let connection = match socket.accept().await {
             Ok(connection) => connection,
             Err(error) => {

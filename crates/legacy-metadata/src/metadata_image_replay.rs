@@ -97,9 +97,7 @@ fn with_directories(partition: &Partition, broker: &Broker) -> Option<Partition>
     let is_last = partition.isr.is_empty() || partition.isr[..] == [broker.id];
     let (leader, isr) = match (partition.leader, is_online) {
         (Some(leader), false) if leader == broker.id && is_last => (None, Replicas::new()),
-        (None, true) if is_last && partition.replicas.len() == 1 => {
-            (Some(broker.id), Replicas::from_slice(&[broker.id]))
-        }
+        (None, true) if is_last && partition.replicas.len() == 1 => (Some(broker.id), Replicas::from(&[broker.id])),
         _ => return None,
     };
     Some(with_next_epochs(Partition { leader, isr, ..partition.clone() }))

@@ -140,7 +140,7 @@ pub fn of_principal<'a>(
     (kind, name): (&str, &str),
 ) -> &'a [Arc<AccessControlEntryRecord>] {
     let compare =
-        |entry: &AccessControlEntryRecord| entry.principal.bytes().cmp(kind.bytes().chain([b':']).chain(name.bytes()));
+        |entry: &AccessControlEntryRecord| entry.principal.bytes().cmp(kind.bytes().chain(*b":").chain(name.bytes()));
     let from = entries.partition_point(|entry| compare(entry).is_lt());
     let rest = &entries[from..];
     &rest[..rest.partition_point(|entry| compare(entry).is_eq())]

@@ -169,8 +169,8 @@ mod tests {
             inherited: Overrides::from_iter([("retention.ms", "-1")]),
         };
         let partition = |id| KeptPartition {
-            replicas: Replicas::from_slice(&[BrokerId(1), BrokerId(id)]),
-            uploaders: Replicas::from_slice(&[BrokerId(id)]),
+            replicas: Replicas::from(&[BrokerId(1), BrokerId(id)]),
+            uploaders: Replicas::from(&[BrokerId(id)]),
         };
         let records = kept.records(&Vec::from_iter((0..65).map(partition)));
         let values = [0, 2].map(|index| records[index].value.as_deref().unwrap());

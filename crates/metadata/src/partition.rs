@@ -14,9 +14,9 @@ use crate::replay::ReplayError;
 /// How many leader epochs and partition epochs a quorum recovery or a restore skips, since lost records may have used them.
 pub const PARTITION_EPOCH_GAP: i32 = 1 << 20;
 
-pub type Replicas = SmallVec<[BrokerId; 4]>;
+pub type Replicas = SmallVec<BrokerId, 4>;
 /// The log directory of each replica, in the order of the replicas.
-pub type Directories = SmallVec<[Uuid; 3]>;
+pub type Directories = SmallVec<Uuid, 3>;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Partition {
@@ -196,7 +196,7 @@ fn directories(found: &[Uuid], replicas: usize) -> Result<Directories, ReplayErr
         return Ok(std::iter::repeat_n(directory_id::MIGRATING, replicas).collect());
     }
     match found.len() == replicas {
-        true => Ok(Directories::from_slice(found)),
+        true => Ok(Directories::from(found)),
         false => Err(ReplayError::Contradiction(format!("{replicas} replicas are in {} directories", found.len()))),
     }
 }

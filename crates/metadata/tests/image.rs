@@ -27,10 +27,10 @@ fn topic_id(number: u8) -> TopicId {
 
 fn partition(leader: i32, epoch: i32) -> Partition {
     Partition {
-        replicas: Replicas::from_slice(&[BrokerId(leader), BrokerId(leader + 1)]),
-        directories: Directories::from_slice(&[Uuid([1; 16]), Uuid([2; 16])]),
-        isr: Replicas::from_slice(&[BrokerId(leader)]),
-        elr: Replicas::from_slice(&[BrokerId(leader + 1)]),
+        replicas: Replicas::from(&[BrokerId(leader), BrokerId(leader + 1)]),
+        directories: Directories::from(&[Uuid([1; 16]), Uuid([2; 16])]),
+        isr: Replicas::from(&[BrokerId(leader)]),
+        elr: Replicas::from(&[BrokerId(leader + 1)]),
         leader: Some(BrokerId(leader)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: epoch,

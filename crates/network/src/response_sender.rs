@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::File;
 use env::net::Send;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tokio::io::AsyncWriteExt;
 
 use crate::handler_memory::Grant;
@@ -16,7 +16,7 @@ use crate::response_memory::Reservation;
 /// One complete encoded response, including its length prefix.
 pub struct Reply {
     /// The response as a single buffer, or as encoded fields with record batches between them.
-    chunks: SmallVec<[Chunk; 3]>,
+    chunks: SmallVec<Chunk, 3>,
     /// The response memory that is reserved for the records until they have been sent.
     reservation: Option<Reservation>,
     /// The handler memory that the response keeps until it has been sent.
@@ -61,7 +61,7 @@ impl Chunk {
 }
 
 /// The records of one partition in a response. Usually they are a single chunk.
-pub type Chunks = SmallVec<[Chunk; 1]>;
+pub type Chunks = SmallVec<Chunk, 1>;
 
 /// The responses that are waiting to be written to a socket. Each connection reuses one such queue.
 #[derive(Default)]
@@ -89,7 +89,7 @@ const TURN_BYTES: usize = 1 << 20;
 impl Reply {
     #[inline]
     pub fn from_bytes(frame: Vec<u8>) -> Self {
-        Self { chunks: smallvec![Chunk::Frame(frame)], reservation: None, grant: None }
+        Self { chunks: SmallVec::from([Chunk::Frame(frame)]), reservation: None, grant: None }
     }
 
     /// Builds a response from the consecutive parts of its frame.
@@ -221,7 +221,7 @@ impl Outgoing {
 
     /// Writes the in-memory chunks at the front of the queue with one `writev`, and returns the bytes written.
     async fn send_memory(&self, sender: &mut dyn Send) -> io::Result<u64> {
-        let mut slices = SmallVec::<[IoSlice<'_>; IO_SLICES_MAX]>::new();
+        let mut slices = SmallVec::<IoSlice<'_>, IO_SLICES_MAX>::new();
         let mut skipped = self.sent_bytes as usize;
         for chunk in self.chunks.iter().take(IO_SLICES_MAX) {
             let bytes: &[u8] = match chunk {

@@ -11,8 +11,6 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator { is_small_host: AtomicBool::new(false) };
 
-/// `mi_option_purge_delay`, which the crate does not name.
-const PURGE_DELAY: i32 = 15;
 const PURGE_DELAY_MS_MIN: u64 = 10;
 const PURGE_DELAY_MS_MAX: u64 = 10_000;
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -110,7 +108,7 @@ pub fn configure(memory_bytes: u64) {
     }
     let delay_ms = ((memory_bytes >> 30) * 1000).clamp(PURGE_DELAY_MS_MIN, PURGE_DELAY_MS_MAX);
     // SAFETY: The call sets a number that the allocator reads atomically.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, delay_ms as _) }
+    unsafe { libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, delay_ms as _) }
 }
 
 /// Returns freed memory to the system whenever the node is idle. mimalloc itself purges only while it frees more, so it
@@ -130,13 +128,6 @@ pub async fn purge_when_idle(env: Env) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Another version of mimalloc may number its options differently.
-    #[test]
-    fn the_option_is_the_delay() {
-        // SAFETY: The call reads a number.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }, 1000, "its default");
-    }
 
     #[test]
     fn a_large_block_keeps_its_content_when_it_moves() {

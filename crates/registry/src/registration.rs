@@ -30,7 +30,7 @@ impl Registry {
     ) -> Result<Json, Refusal> {
         let is_import = self.mode(subject) == Mode::Import;
         let config = self.config(subject);
-        let mut candidate = self.candidate(subject, submission, Some(&config).filter(|_| !is_import))?;
+        let mut candidate = self.candidate(subject, submission, (!is_import).then_some(&config))?;
         let given_id = submission.id.filter(|id| is_import || *id > 0);
         let live: Vec<Entry<'_>> = self.versions_of(subject, false).rev().collect();
 

@@ -61,7 +61,7 @@ pub async fn acknowledged(appended: &mut [PendingAppend], acks: Acks, clock: &dy
             return;
         }
         let waiting = DelayedRequest::new(missing);
-        let _registrations: SmallVec<[Registration; 1]> =
+        let _registrations: SmallVec<Registration, 1> =
             appended.iter_mut().filter_map(|one| register(one, acks, &waiting)).collect();
         if !waiting.until(clock, deadline).await {
             return update_outcomes(appended, acks);

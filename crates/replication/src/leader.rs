@@ -46,7 +46,7 @@ pub struct Leader {
     pending: Option<Replicas>,
     /// How many ISR changes the controller has refused at this partition epoch.
     refusals: u8,
-    followers: SmallVec<[Follower; 2]>,
+    followers: SmallVec<Follower, 2>,
     /// The offset up to which the leader's own log is synced, or merely written if the topic has `durability=relaxed`.
     local_end: Offset,
     // Invariant: high_watermark <= local_end
@@ -145,7 +145,7 @@ pub struct IsrChange {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     /// The proposed ISR members, each with its broker epoch or -1.
-    pub isr: SmallVec<[(BrokerId, i64); 4]>,
+    pub isr: SmallVec<(BrokerId, i64), 4>,
     /// True if the ISR expands, false if it shrinks.
     pub is_expansion: bool,
     pub is_recovering: bool,

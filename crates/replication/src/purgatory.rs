@@ -132,7 +132,7 @@ impl Wake for Purgatory {
 /// Waiters that have left their queue. They are woken after the lock is released: a woken thread often takes the waker's
 /// core, and its first step is to drop its [`Registration`], which needs that lock.
 #[must_use]
-struct Satisfied(SmallVec<[Arc<DelayedRequest>; 8]>);
+struct Satisfied(SmallVec<Arc<DelayedRequest>, 8>);
 
 impl Satisfied {
     fn take(queue: &mut Queue, to: Offset) -> Self {
@@ -182,7 +182,7 @@ impl DelayedRequest {
     }
 
     fn fired(&self) {
-        let before = self.missing.fetch_update(Ordering::AcqRel, Ordering::Acquire, |missing| missing.checked_sub(1));
+        let before = self.missing.try_update(Ordering::AcqRel, Ordering::Acquire, |missing| missing.checked_sub(1));
         if before == Ok(1) {
             self.ready.notify_one();
         }

@@ -64,7 +64,7 @@ fn write_second_version(disk: &dyn Disk, path: &Path, version: &str) -> io::Resu
 fn split_version(text: &str) -> Option<(&str, &str)> {
     let is_checksum = |line: &str| u32::from_str_radix(line.trim_end(), 16).is_ok();
     let lines = &text[..text.split_inclusive('\n').take_while(|line| !is_checksum(line)).map(str::len).sum()];
-    Some((lines, text.strip_prefix(&with_checksum(lines))?)).filter(|_| !lines.is_empty())
+    (!lines.is_empty()).then_some((lines, text.strip_prefix(&with_checksum(lines))?))
 }
 
 fn with_checksum(lines: &str) -> String {

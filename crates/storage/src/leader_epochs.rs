@@ -157,7 +157,7 @@ impl LeaderEpochs {
         let size = (u32::from_be_bytes(*count) as usize).checked_mul(ENTRY_BYTES).ok_or(EpochsError::CutOff)?;
         let (fields, rest) = rest.split_at_checked(size).ok_or(EpochsError::CutOff)?;
         let mut entries: Vec<EpochStart> = Vec::with_capacity(size / ENTRY_BYTES);
-        for (index, field) in fields.chunks_exact(ENTRY_BYTES).enumerate() {
+        for (index, field) in fields.as_chunks::<ENTRY_BYTES>().0.iter().enumerate() {
             let (epoch, start) = field.split_at(4);
             let entry = EpochStart {
                 epoch: LeaderEpoch(i32::from_be_bytes(epoch.try_into().expect("four bytes"))),

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use aws_lc_rs::cipher::{AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey};
 use aws_lc_rs::{digest, hmac, pbkdf2};
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockDecryptMut, InnerIvInit, KeyInit};
+use cbc::cipher::{BlockModeDecrypt, InnerIvInit, KeyInit};
 
 use crate::der::{self, Malformed, Reader, SEQUENCE};
 
@@ -59,7 +59,7 @@ pub fn decrypt(scheme: &[u8], password: &str, data: &[u8]) -> Result<Vec<u8>, Er
             // RC2 takes an effective key length in bits, which here is the full length of the key.
             let cipher = rc2::Rc2::new_with_eff_key_len(&key, key_bytes * 8);
             let opener = cbc::Decryptor::inner_iv_slice_init(cipher, &iv).map_err(|_| Error::Malformed)?;
-            opener.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
+            opener.decrypt_padded_vec::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
         }
     }
 }
@@ -93,7 +93,7 @@ fn decrypt_by_pbes2(mut parameters: Reader<'_>, password: &str, data: &[u8]) -> 
 fn decrypt_by_triple_des(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, Error> {
     let cipher = des::TdesEde3::new_from_slice(key).map_err(|_| Error::Malformed)?;
     let opener = cbc::Decryptor::inner_iv_slice_init(cipher, iv).map_err(|_| Error::Malformed)?;
-    opener.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
+    opener.decrypt_padded_vec::<Pkcs7>(data).map_err(|_| Error::WrongPassword)
 }
 
 /// Derives a key from a password by PBKDF2, with the DER-encoded parameters in `derivation`.

@@ -69,7 +69,7 @@ pub struct PartitionState<'a> {
     pub model: &'a Partition,
     /// An index into [`Draft::topics`].
     pub topic: usize,
-    pub replicas: SmallVec<[Slot; 3]>,
+    pub replicas: SmallVec<Slot, 3>,
     /// The most urgent reason for which this plan moves the partition.
     pub reason: Option<Reason>,
     pub is_reassigning: bool,

@@ -48,7 +48,7 @@ fn evacuate_all(draft: &mut Draft, partitions: &[usize], reason: Reason) {
 fn evacuate(draft: &mut Draft, index: usize, reason: Reason, job_bytes: u64) {
     let partition = &draft.partitions[index];
     let leaving = partition.replicas.iter().filter(|slot| must_leave(draft, slot, reason));
-    let mut leaving: SmallVec<[usize; 3]> = leaving.map(Slot::broker).collect();
+    let mut leaving: SmallVec<usize, 3> = leaving.map(Slot::broker).collect();
     // A replica that is out of sync leaves first, so that the partition keeps its good copies for longer.
     leaving.sort_by_key(|&broker| {
         partition.model.replicas.iter().any(|replica| replica.broker == draft.brokers[broker].id && replica.is_in_sync)

@@ -139,11 +139,11 @@ impl Draft<'_> {
         let replicas = &self.partitions[index].replicas;
         let from = replicas[position].broker();
         let staying = replicas.iter().filter(|slot| !slot.is_lost && !self.brokers[slot.broker()].is_draining);
-        let used_racks: SmallVec<[usize; 4]> =
+        let used_racks: SmallVec<usize, 4> =
             staying.filter(|slot| slot.broker() != from).filter_map(|slot| self.rack(slot.broker())).collect();
 
         let mut closest = Obstacle::TooFewBrokers;
-        let mut shortlist: SmallVec<[usize; SHORTLIST]> = SmallVec::new();
+        let mut shortlist: SmallVec<usize, SHORTLIST> = SmallVec::new();
         // A broker in a further rack comes first, however loaded it is.
         for shares_rack in [false, true] {
             for &(_, to) in &self.targets_by_load {

@@ -170,7 +170,7 @@ impl<'d, 'a> ReplicaBalancer<'d, 'a> {
     ) -> Result<Candidate, Option<BTreeMap<Obstacle, u64>>> {
         let partitions = &self.partitions_of[from];
         let mut obstacles = None;
-        let mut sample: SmallVec<[Candidate; SAMPLE]> = SmallVec::new();
+        let mut sample: SmallVec<Candidate, SAMPLE> = SmallVec::new();
         let mut lookahead = LOOKAHEAD;
         for index in scattered(partitions.len(), self.moves * LOOKAHEAD).map(|turn| partitions[turn] as usize) {
             lookahead -= usize::from(!sample.is_empty());

@@ -124,7 +124,7 @@ impl Cluster {
 
     pub fn finish(&mut self, index: usize) {
         let mut partition = std::mem::take(&mut self.model.partitions[index]);
-        partition.replicas.retain(|replica| match replica.reassignment.take() {
+        partition.replicas.retain_mut(|replica| match replica.reassignment.take() {
             Some(Reassignment::Adding { .. }) => {
                 self.fill(replica, partition.size_bytes as i64);
                 replica.is_in_sync = true;

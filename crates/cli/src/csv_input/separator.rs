@@ -2,7 +2,7 @@
 use super::rows::Rows;
 use crate::command_error::Failure;
 
-const CANDIDATES: [u8; 4] = [b',', b';', b'\t', b'|'];
+const CANDIDATES: [u8; 4] = *b",;\t|";
 const SAMPLE_ROWS: usize = 1000;
 
 /// What the first rows look like with one of the candidates.

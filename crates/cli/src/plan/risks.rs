@@ -32,7 +32,7 @@ pub async fn add(session: &Session, plan: &mut Plan) -> Result<(), Failure> {
                         ResourceKind::Topic => {
                             config_keys::topic_key(&setting.key).and_then(|it| it.synonyms.first().copied())
                         }
-                        _ => Some(setting.key.as_str()).filter(|_| !resource.name.is_empty()),
+                        _ => (!resource.name.is_empty()).then_some(setting.key.as_str()),
                     };
                     if let Some(default) = default_key.and_then(|key| new_defaults.get(key))
                         && setting.new.is_none()

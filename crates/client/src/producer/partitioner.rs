@@ -59,13 +59,12 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     let mut hash = SEED ^ bytes.len() as u32;
-    let mut words = bytes.chunks_exact(4);
-    for word in &mut words {
-        let mut mixed = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
+    let (words, rest) = bytes.as_chunks::<4>();
+    for word in words {
+        let mut mixed = u32::from_le_bytes(*word).wrapping_mul(M);
         mixed = (mixed ^ mixed >> 24).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ mixed;
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         let word = rest.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte));
         hash = (hash ^ word).wrapping_mul(M);

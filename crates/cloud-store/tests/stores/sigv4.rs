@@ -1,7 +1,7 @@
 //! A store signs requests to other services. The test verifies what its server has received, with code that shares
 //! nothing with the signer, and that passes the test suite which AWS has published for Signature Version 4.
 use env::objects::AwsRequest;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use http_client::{HttpRequest, Proxies};
 use sha2::{Digest, Sha256};
 

@@ -105,10 +105,10 @@ impl<'a> ChangeBuilder<'a> {
                 // An unclean election discards the records that only other replicas have, so the ELR is void.
                 self.is_recovering = true;
                 elr.clear();
-                self.isr = Replicas::from_slice(&[leader]);
+                self.isr = Replicas::from(&[leader]);
             } else if !self.isr.contains(&leader) {
                 elr.retain(|eligible| *eligible != leader);
-                self.isr = Replicas::from_slice(&[leader]);
+                self.isr = Replicas::from(&[leader]);
                 if self.is_safe(rules) {
                     elr.clear();
                 }

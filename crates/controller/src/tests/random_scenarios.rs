@@ -228,7 +228,7 @@ impl Scenario<'_> {
     fn elect(&mut self) {
         let Some((topic, (_, index), _)) = self.partition() else { return };
         let named = vec![TopicPartitions { topic, partitions: vec![index], ..Default::default() }];
-        let topic_partitions = Some(named).filter(|_| !self.one_in(4));
+        let topic_partitions = (!self.one_in(4)).then_some(named);
         let election_type = self.below(2) as i8;
         let request = ElectLeadersRequest { election_type, topic_partitions, ..Default::default() };
         self.send(&request, partitions::elect, |response| response.error_code);
@@ -240,7 +240,8 @@ impl Scenario<'_> {
         let image = &self.world.state.image;
         let may_lead = |broker: &BrokerId| !partition.adding.contains(broker) && can_lead(image, &partition, *broker);
         let may_cancel = partition.is_reassigning() && partition.replicas.iter().any(may_lead);
-        let replicas = Some(self.some_brokers(count)).filter(|_| !(may_cancel && self.one_in(2)));
+        let brokers = self.some_brokers(count);
+        let replicas = (!(may_cancel && self.one_in(2))).then_some(brokers);
         let wanted = ReassignablePartition { partition_index, replicas, ..Default::default() };
         let request = AlterPartitionReassignmentsRequest {
             allow_replication_factor_change: !self.one_in(3),

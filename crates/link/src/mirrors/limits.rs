@@ -38,7 +38,7 @@ pub(super) async fn run(mirrors: &Mirrors) {
 async fn poll(mirrors: &Mirrors, limits: &Limits) {
     let context = mirrors.context();
     let (mut revision, mut metadata_revision, mut taken_ms) = (0, 0, None);
-    for round in 0_u64.. {
+    for round in 0_u64..=u64::MAX {
         context.sleep(POLL_INTERVAL).await;
         if mirrors.link().is_none_or(|link| matches!(link.phase, Phase::Promoted | Phase::Demoted)) {
             continue;

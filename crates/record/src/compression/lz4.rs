@@ -134,14 +134,13 @@ fn xxh32(bytes: &[u8]) -> u32 {
     let [p1, p2, p3, p4, p5] = PRIMES;
     let word = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().expect("words have four bytes"));
 
-    let stripes = bytes.chunks_exact(16);
-    let mut rest = stripes.remainder();
+    let (stripes, mut rest) = bytes.as_chunks::<16>();
     let mut hash = if bytes.len() < 16 {
         p5
     } else {
         let mut lanes = [p1.wrapping_add(p2), p2, 0, 0u32.wrapping_sub(p1)];
         for stripe in stripes {
-            for (lane, bytes) in lanes.iter_mut().zip(stripe.chunks_exact(4)) {
+            for (lane, bytes) in lanes.iter_mut().zip(stripe.as_chunks::<4>().0) {
                 *lane = lane.wrapping_add(word(bytes).wrapping_mul(p2)).rotate_left(13).wrapping_mul(p1);
             }
         }

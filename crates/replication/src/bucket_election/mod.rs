@@ -181,7 +181,7 @@ impl BucketElections {
         while let Some((replica, purpose)) = self.next() {
             let wanted = replica.with_election(|ElectionState { consultation, .. }| {
                 consultation.is_queued = consultation.is_waiting();
-                Some((consultation.epoch?, consultation.need)).filter(|_| consultation.is_queued)
+                consultation.is_queued.then_some((consultation.epoch?, consultation.need))
             });
             let Some((epoch, need)) = wanted else { continue };
             let directory = replica.directory().id();

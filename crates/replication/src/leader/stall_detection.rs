@@ -35,7 +35,7 @@ pub(super) struct Stall {
 #[derive(Debug, Default, Eq, PartialEq)]
 pub struct StallCheck {
     /// The followers that this check has found stalled.
-    pub stalled: SmallVec<[BrokerId; 1]>,
+    pub stalled: SmallVec<BrokerId, 1>,
     /// A stalled follower is still in the ISR.
     pub has_stalled_member: bool,
     /// Records still wait for a follower, so the partition must be checked again.

@@ -159,8 +159,8 @@ fn below_min_isr_the_high_watermark_waits_for_an_absent_replica_if_it_is_in_the_
 
 #[test]
 fn a_move_does_not_stop_the_writes_of_a_partition_with_fewer_replicas_than_min_isr() {
-    let one = |broker| Replicas::from_slice(&[broker]);
-    let replicas = Replicas::from_slice(&[FIRST, LEADER]);
+    let one = |broker| Replicas::from(&[broker]);
+    let replicas = Replicas::from(&[FIRST, LEADER]);
     let moving = Partition { replicas, adding: one(FIRST), removing: one(LEADER), ..assignment(&[LEADER], 1) };
     let mut leader = leader(&[LEADER]);
     leader.assign(&moving);

@@ -93,7 +93,7 @@ impl Partition {
 
     pub(super) fn expire_expected_consumer(&self, now: Instant) {
         let expired = |until: u64| (1..now.0).contains(&until).then_some(0);
-        _ = self.expects_consumer_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, expired);
+        _ = self.expects_consumer_until.try_update(Ordering::AcqRel, Ordering::Acquire, expired);
     }
 
     /// On the leader, returns the high watermark that this follower was last sent in this leader epoch.

@@ -89,7 +89,7 @@ impl Partition {
         }
 
         let raise = |guarded: i64| (guarded != OFF).then_some(guarded.max(start.0));
-        if self.log_start_guard.start.fetch_update(Ordering::AcqRel, Ordering::Acquire, raise).is_err() {
+        if self.log_start_guard.start.try_update(Ordering::AcqRel, Ordering::Acquire, raise).is_err() {
             drop(log.advance_log_start(start));
         }
     }

@@ -151,8 +151,8 @@ impl Flusher {
 
     /// Starts deleting segment files below the log start offset, once both checkpoint files have their producer state.
     fn begin_unlink(&mut self) -> StepResult {
-        if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
-            let Unlink { log, below, hole, .. } = self.unlinks.pop_front().expect("checked above");
+        let due = self.unlinks.pop_front_if(|unlink| unlink.sequence <= self.checkpoints.sequence);
+        if let Some(Unlink { log, below, hole, .. }) = due {
             if let Some(hole) = hole {
                 self.logs_awaiting_holes.remove(&log.log_id());
                 hole.punch(&log)?;

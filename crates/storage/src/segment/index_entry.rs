@@ -93,13 +93,13 @@ impl IndexEntry for TimeEntry {
 
 /// Decodes an offset index into offsets and positions, without validating it.
 pub(crate) fn entries_of_offsets(base: Offset, bytes: &[u8]) -> Vec<(Offset, u32)> {
-    let entries = bytes.chunks_exact(OffsetEntry::BYTES).map(|bytes| OffsetEntry::take(base, bytes));
+    let entries = bytes.as_chunks::<{ OffsetEntry::BYTES }>().0.iter().map(|bytes| OffsetEntry::take(base, bytes));
     entries.map(|entry| (entry.offset, entry.position)).collect()
 }
 
 /// Decodes a time index into timestamps and offsets, without validating it.
 pub(crate) fn entries_of_times(base: Offset, bytes: &[u8]) -> Vec<(Timestamp, Offset)> {
-    let entries = bytes.chunks_exact(TimeEntry::BYTES).map(|bytes| TimeEntry::take(base, bytes));
+    let entries = bytes.as_chunks::<{ TimeEntry::BYTES }>().0.iter().map(|bytes| TimeEntry::take(base, bytes));
     entries.map(|entry| (entry.timestamp, entry.offset)).collect()
 }
 

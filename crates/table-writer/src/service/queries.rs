@@ -114,7 +114,7 @@ impl Tables {
                         // Positions count only once the writer has seen that the table is still in order, and then that
                         // the logs still have the records below them.
                         let (loads, positions) = &report.checked_positions;
-                        let positions = Some(positions).filter(|_| loads > load_count);
+                        let positions = (loads > load_count).then_some(positions);
                         let end = |partition: &i32| query.ends.get(*partition as usize).unwrap_or(&0);
                         assignment.partitions().partition(|it| positions.and_then(|all| all.get(it)) >= Some(end(it)))
                     };

@@ -158,7 +158,7 @@ fn written_names(settings: &Settings) -> impl Iterator<Item = &str> {
 
 fn written<'a>(settings: &'a Settings, name: &str) -> Option<(&'a str, &'a Source)> {
     match settings.find(name) {
-        Some(setting) => Some((setting.value?, setting.source)).filter(|_| setting.source.is_written()),
+        Some(setting) => setting.source.is_written().then_some((setting.value?, setting.source)),
         None => settings.of_listeners().find(|(own, ..)| *own == name).map(|(_, text, source)| (text, source)),
     }
 }

@@ -76,7 +76,7 @@ impl<'a> Assembly<'a> {
                         self.abort_cut(before.last(), &offsets, &mut content.aborted).await?;
                         let run = after.split(|piece| piece.object().is_none()).next().unwrap_or_default();
                         open.extend(self.transactions(&before[scanned..]).await?);
-                        next_run = Some(self.transactions(run).await?).filter(|_| !run.is_empty());
+                        next_run = (!run.is_empty()).then_some(self.transactions(run).await?);
                         scanned = index + 1 + run.len();
                     }
                     content.batches.push(open.filler(&offsets, &content.aborted, next_run.as_ref(), &self.epochs));

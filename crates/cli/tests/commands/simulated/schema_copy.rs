@@ -59,7 +59,7 @@ impl Source {
             ["subjects", name, "versions"] => {
                 let numbers: Vec<_> =
                     listed.filter(|((subject, _), _)| subject == name).map(|(key, _)| key.1).collect();
-                Some(json!(numbers)).filter(|_| !numbers.is_empty())
+                (!numbers.is_empty()).then(|| json!(numbers))
             }
             ["subjects", name, "versions", number] => {
                 let key = (name.to_owned(), number.parse().unwrap());

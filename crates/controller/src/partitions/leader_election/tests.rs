@@ -30,7 +30,7 @@ fn image(leader: Option<i32>, isr: &[i32], active: &[i32]) -> Image {
     };
     let partition = Partition {
         replicas: ids(&[1, 2]),
-        directories: Directories::from_slice(&[Uuid::ZERO, Uuid::ZERO]),
+        directories: Directories::from(&[Uuid::ZERO, Uuid::ZERO]),
         isr: ids(isr),
         leader: leader.map(BrokerId),
         leader_epoch: LeaderEpoch(5),

@@ -151,7 +151,7 @@ async fn find(call: &Call, topic: &str, asked: &ListOffsetsPartitionView<'_>, vi
     let log = partition.log();
     let with_epoch = |offset: Offset| at(offset, log.epoch_at(offset).unwrap_or(LeaderEpoch::NONE));
     let found = match timestamp {
-        LATEST => Some(at(up_to, ends.epoch)).filter(|_| unsettled.is_none()),
+        LATEST => unsettled.is_none().then_some(at(up_to, ends.epoch)),
         EARLIEST => Some(with_epoch(ends.log_start)),
         EARLIEST_LOCAL => Some(with_epoch(ends.local_start)),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD if !log.is_tiered() => return Ok(None),
@@ -161,7 +161,7 @@ async fn find(call: &Call, topic: &str, asked: &ListOffsetsPartitionView<'_>, vi
             let Some(offset) = tiered_offset(timestamp, tiered_end, ends.log_start, ends.local_start) else {
                 return Ok(None);
             };
-            Some(with_epoch(offset)).filter(|_| offset < up_to)
+            (offset < up_to).then_some(with_epoch(offset))
         }
         MAX_TIMESTAMP => by_time(call, &partition, partition.offset_of_max_timestamp(up_to)).await?,
         _ => by_time(call, &partition, partition.offset_for_timestamp(Timestamp(timestamp), up_to)).await?,

@@ -135,7 +135,7 @@ impl Quorum {
                 Ok(None) => *error = ErrorCode::SnapshotNotFound,
                 Err(problem) => {
                     self.driver.warn(&format!("cannot serve the metadata snapshot at offset {}: {problem}", id.offset));
-                    let damaged = Some(*id).filter(|_| is_damage(&problem));
+                    let damaged = is_damage(&problem).then_some(*id);
                     let can_do_without = damaged.is_some_and(|id| {
                         self.driver.event(EventPayload::default(), |machine, _| machine.snapshot_damaged(id))
                     });

@@ -96,7 +96,7 @@ impl StoreWatch {
     }
 
     pub async fn run(self, user: User) {
-        for round in 0.. {
+        for round in 0..=usize::MAX {
             user.world.sleep(INTERVAL).await;
             let image = user.hosts.image();
             for partition in self.partitions().iter_mut() {

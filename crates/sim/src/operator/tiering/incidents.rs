@@ -270,7 +270,8 @@ impl Scenario {
     /// In some seeds a replica is down all the while, and never sees the topic switched off.
     async fn switch_off_and_on(&mut self) -> Result<(), Failure> {
         let replicas = self.replicas(SWITCHED)?;
-        let absent = Some(*self.operator.chance.pick(&replicas)).filter(|_| self.operator.chance.happens(0.4));
+        let picked = *self.operator.chance.pick(&replicas);
+        let absent = self.operator.chance.happens(0.4).then_some(picked);
         if let Some(node) = absent.filter(|_| self.plan.allows(Fault::Crash)) {
             self.operator.stop(node, StopMethod::Sigterm).await;
         }

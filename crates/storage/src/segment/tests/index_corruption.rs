@@ -73,7 +73,7 @@ fn an_entry_that_points_to_another_batch_is_found_out_when_it_is_used() {
     // Each entry is changed to point to the next batch. Positions still increase, so only the log reveals the error.
     let places = model.places.clone();
     overwrite(&model, FileKind::OffsetIndex, |bytes| {
-        for entry in bytes.chunks_exact_mut(8) {
+        for entry in bytes.as_chunks_mut::<8>().0 {
             let position = u32::from_be_bytes(entry[4..].try_into().unwrap());
             let at = places.iter().position(|place| place.position == position).unwrap();
             entry[4..].copy_from_slice(&places[at + 1].position.to_be_bytes());
