@@ -98,9 +98,18 @@ pub(crate) async fn take(
     let mut reading = merge(context, &image, &query, readings)?;
 
     reading.topics.retain(|name, _| caller.has_topic(name));
-    reading.groups.retain(|id, _| caller.has_group(id));
     for group in reading.groups.values_mut() {
         group.offsets.retain(|topic, _| reading.topics.contains_key(topic));
+    }
+
+    // Nobody would notice that the other cluster lacks such a group until its consumers started over there.
+    let hidden = reading.groups.extract_if(.., |id, _| !caller.has_group(id));
+    let count = hidden.filter(|(_, group)| group.offsets.values().any(|partitions| !partitions.is_empty())).count();
+    if count > 0 {
+        return Err(format!(
+            "it hides {count} of the groups that have offsets in the link's topics; give the link Describe on them, or \
+             leave them out with --exclude-groups"
+        ));
     }
     Ok(reading)
 }
