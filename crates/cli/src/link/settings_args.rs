@@ -9,7 +9,7 @@ pub struct SettingsArgs {
     #[command(flatten)]
     patterns: PatternArgs,
 
-    /// Keep the ACLs equal to the source's, except those of the cluster resource, until the first promotion
+    /// Keep the ACLs equal to the source's, except those of the cluster resource
     #[arg(long)]
     pub acls: bool,
 

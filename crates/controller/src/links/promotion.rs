@@ -45,7 +45,13 @@ pub(super) fn promote(
         }
     }
     let phase = if is_whole { Phase::Promoted } else { Phase::Mirroring };
-    draft.set_link(Link { phase, has_promoted: true, ..link });
+
+    // A standby promotes single topics that its source has deleted, and still needs the source's ACLs for a failover.
+    let has_promoted = link.has_promoted || is_whole || !link.is_atomic();
+    if link.settings.copies_acls && has_promoted && !link.has_promoted && !is_whole {
+        draft.warnings.push("From now on the link copies no ACLs. Make each change in both clusters.".to_owned());
+    }
+    draft.set_link(Link { phase, has_promoted, ..link });
     Ok(())
 }
 

@@ -408,7 +408,7 @@ fn a_reversal_mirrors_what_the_other_cluster_has_promoted_and_stops_the_rest() {
 }
 
 #[test]
-fn acls_are_copied_until_the_first_promotion_but_never_those_of_the_cluster() {
+fn a_standby_copies_acls_also_after_the_promotion_of_a_topic_but_never_those_of_the_cluster() {
     const TOPIC: i8 = 2;
     const CLUSTER_RESOURCE: i8 = 4;
     let read_of = |resource_type, name: &str| Acl {
@@ -432,5 +432,5 @@ fn acls_are_copied_until_the_first_promotion_but_never_those_of_the_cluster() {
     }
 
     accepted(promote(&mut world, &["a"], &[], false));
-    assert!(update(&mut world, LinkUpdate::CreateAcl(read_of(TOPIC, "a"))).contains("copies no ACLs"));
+    assert_eq!(update(&mut world, LinkUpdate::CreateAcl(read_of(TOPIC, "a"))), "", "its source runs Ottla");
 }

@@ -85,7 +85,7 @@ pub struct Link {
     /// Whether the topics that matched the patterns when those were set have their mirrors. Later topics belong to the
     /// recovery point from their creation on.
     pub has_listed_topics: bool,
-    /// Whether a topic or a group was promoted, after which ACLs are no longer copied.
+    /// Whether a promotion has ended the copying of ACLs. On an atomic link only that of the whole link does.
     pub has_promoted: bool,
     /// The local producer ids below this one are older than the link, so the source may use them too.
     pub local_producer_ids_end: i64,

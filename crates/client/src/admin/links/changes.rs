@@ -37,7 +37,7 @@ pub async fn await_propagation(session: &Session, name: &str, change: &LinkChang
 }
 
 fn is_applied(change: &LinkChange, status: Option<&LinkStatus>) -> bool {
-    let Some(LinkStatus { link, topics, .. }) = status else {
+    let Some(LinkStatus { link, topics, open_groups, .. }) = status else {
         return matches!(change, LinkChange::Delete { .. } | LinkChange::UndoDemotion);
     };
     let linked = |name: &str| topics.iter().find(|topic| topic.name == name).map(|topic| &topic.linked);
@@ -49,9 +49,9 @@ fn is_applied(change: &LinkChange, status: Option<&LinkStatus>) -> bool {
         LinkChange::Resume => !link.is_paused,
         LinkChange::Delete { .. } => false,
         LinkChange::Promote { is_whole: true, .. } => link.phase == Phase::Promoted,
-        LinkChange::Promote { topics, .. } => {
+        LinkChange::Promote { topics, groups, .. } => {
             let mut promoted = topics.iter().filter_map(|topic| linked(&topic.name));
-            link.has_promoted && promoted.all(|linked| linked.state == TopicState::Promoted)
+            promoted.all(|linked| linked.state == TopicState::Promoted) && *open_groups >= groups.len()
         }
         LinkChange::FailOver { .. } | LinkChange::StartDrill => link.phase != Phase::Mirroring,
         LinkChange::StopDrill => matches!(link.phase, Phase::StoppingDrill | Phase::Mirroring),
