@@ -72,6 +72,7 @@ impl Check {
         self.check_internal_topics();
         self.check_names(&reading);
         self.check_configs(&reading).await?;
+        self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
         self.result.size_bytes = size_bytes(&client, &cluster, &reading).await;
@@ -175,6 +176,16 @@ impl Check {
                 "The source keeps the tombstones of {hasty} for less than a minute, so a mirror may miss some."
             );
             self.note(Severity::Warning, format!("{text} Raise delete.retention.ms there."));
+        }
+        Ok(())
+    }
+
+    /// The source's sizes leave out what is in its bucket, and a mirror is tiered only by a local config.
+    async fn check_tiering(&mut self, settings: &LinkSettings, reading: &SourceReading) -> Result<(), String> {
+        let tiered = some_of(self.source.tiered_topics(&reading.topics.keys().collect::<Vec<_>>()).await?);
+        if !tiered.is_empty() && !settings.topic_configs.contains_key(catalog::TIERING_KEY) {
+            let text = format!("{tiered} are tiered at the source, and their mirrors would have all records on disk.");
+            self.note(Severity::Warning, format!("{text} Add --set {}=true.", catalog::TIERING_KEY));
         }
         Ok(())
     }

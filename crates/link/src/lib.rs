@@ -15,5 +15,6 @@ mod source;
 mod task;
 
 pub use crate::context::LinkConfig;
+#[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};
 pub use crate::service::Links;

@@ -11,8 +11,8 @@ use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
     CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, Link, LinkStatus, Phase,
-    PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, SkipMirrorGap,
-    StepRecoveryPoint, TakeRecoveryPoint,
+    PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, Side, SkipMirrorGap,
+    StepRecoveryPoint, TakeRecoveryPoint, TopicState,
 };
 use private_api::{Query, QueryError, Request};
 use protocol::ErrorCode;
@@ -168,9 +168,14 @@ impl Links {
                 let linked = context.image().linked_topic_by_name(&query.topic).map(|(_, linked)| linked);
                 let linked =
                     linked.ok_or_else(|| refusal(ErrorCode::InvalidRequest, "the topic has no link".into()))?;
-                json::<ReadMirrorBatches>(
-                    Box::pin(batch_reads::read(&self.mirrors(&linked.link)?.source, &query)).await,
-                )
+                let source = self.mirrors(&linked.link)?.source.clone();
+                if linked.state == TopicState::Promoted
+                    && query.side == Side::Source
+                    && source.lacks_topic(&query.topic).await
+                {
+                    return Err(refusal(ErrorCode::ResourceNotFound, "the source has no such topic".to_owned()));
+                }
+                json::<ReadMirrorBatches>(Box::pin(batch_reads::read(&source, &query)).await)
             }
             ReadMirrors::NAME => json::<ReadMirrors>(Ok(self.mirrors(&parse::<ReadMirrors>(request)?.name)?.report())),
             ReadRecoveryPoint::NAME => {

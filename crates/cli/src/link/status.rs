@@ -71,7 +71,10 @@ fn catching_up(status: LinkStatus, waited: Duration) -> Progress {
         TopicState::Stopped(reason) => Some((&topic.name, &reason.text)),
         _ => None,
     }) {
-        let remedy = format!("`ottla link repair {name} {topic}` mirrors it again.");
+        let remedy = format!(
+            "`ottla link repair {name} {topic}` mirrors it again. If the source lacks it, `ottla link promote {name} \
+             --topic {topic}` keeps it."
+        );
         return Progress::Unfinished(format!("the mirror {topic} has stopped\n  {reason} {remedy}"));
     }
 

@@ -217,6 +217,9 @@ fn lagging_metadata() -> String {
 
 pub(crate) fn obstacle_to_mirror(image: &Image, name: &str, found: &SourceTopic) -> Option<&'static str> {
     match () {
+        () if image.linked_topic_by_name(name).is_some_and(|(_, it)| it.state != TopicState::Promoted) => {
+            Some("another link has a topic of that name; leave it out with --exclude-topics")
+        }
         () if image.topics.by_name(name).is_some() => {
             Some("a topic of that name exists here; delete it, or leave it out with --exclude-topics")
         }

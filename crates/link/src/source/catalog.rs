@@ -14,6 +14,7 @@ use crate::context::check_code;
 
 pub(crate) type Configs = BTreeMap<String, String>;
 
+pub(crate) const TIERING_KEY: &str = "remote.storage.enable";
 const TOPICS_PER_REQUEST: usize = 1_000;
 /// Kafka before 3.6 has this key in place of `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
 const OLD_TIMESTAMP_KEY: &str = "message.timestamp.difference.max.ms";
@@ -23,32 +24,39 @@ const ANY: i8 = 1;
 impl Source {
     /// Returns the effective values of the copied configs of each topic, or why the source does not tell them.
     pub async fn topic_configs(&self, topics: &[&String]) -> Result<BTreeMap<String, Result<Configs, String>>, String> {
-        let keys: Vec<String> = COPIED_CONFIGS.iter().chain([&OLD_TIMESTAMP_KEY]).map(|key| key.to_string()).collect();
+        let keys: Vec<&str> = COPIED_CONFIGS.into_iter().chain([OLD_TIMESTAMP_KEY]).collect();
+        let configs_of = |result: DescribeConfigsResult| {
+            let outcome = check_code("its configs at the source, which need DescribeConfigs", result.error_code);
+            (result.resource_name.clone(), outcome.map(|()| copied_configs(result)))
+        };
+        Ok(self.describe_configs(topics, &keys).await?.into_iter().map(configs_of).collect_map())
+    }
+
+    pub async fn tiered_topics(&self, topics: &[&String]) -> Result<Vec<String>, String> {
+        let mut results = self.describe_configs(topics, &[TIERING_KEY]).await?;
+        results.retain(|result| {
+            result.configs.iter().any(|it| it.name == TIERING_KEY && it.value.as_deref() == Some("true"))
+        });
+        Ok(results.into_iter().map(|result| result.resource_name).collect())
+    }
+
+    async fn describe_configs(&self, topics: &[&String], keys: &[&str]) -> Result<Vec<DescribeConfigsResult>, String> {
+        let failed = |error: CallError| self.describe(&error);
         let resource_of = |name: &&String| DescribeConfigsResource {
             resource_type: Resource::TOPIC_TYPE,
             resource_name: name.to_string(),
-            configuration_keys: Some(keys.clone()),
+            configuration_keys: Some(keys.iter().map(|key| key.to_string()).collect()),
             ..Default::default()
         };
 
-        let mut configs = BTreeMap::new();
+        let mut results = Vec::new();
         for topics in topics.chunks(TOPICS_PER_REQUEST) {
-            for result in self.describe_configs(topics.iter().map(resource_of).collect()).await? {
-                let outcome = check_code("its configs at the source, which need DescribeConfigs", result.error_code);
-                configs.insert(result.resource_name.clone(), outcome.map(|()| copied_configs(result)));
-            }
+            let connection = self.client().await?.any().await.map_err(failed)?;
+            let request =
+                DescribeConfigsRequest { resources: topics.iter().map(resource_of).collect(), ..Default::default() };
+            results.extend(connection.call_within(&request, 1..=4, REQUEST_TIMEOUT).await.map_err(failed)?.results);
         }
-        Ok(configs)
-    }
-
-    async fn describe_configs(
-        &self,
-        resources: Vec<DescribeConfigsResource>,
-    ) -> Result<Vec<DescribeConfigsResult>, String> {
-        let failed = |error: CallError| self.describe(&error);
-        let connection = self.client().await?.any().await.map_err(failed)?;
-        let request = DescribeConfigsRequest { resources, ..Default::default() };
-        Ok(connection.call_within(&request, 1..=4, REQUEST_TIMEOUT).await.map_err(failed)?.results)
+        Ok(results)
     }
 
     pub async fn acls(&self) -> Result<BTreeSet<Acl>, String> {

@@ -11,7 +11,7 @@ use client::{Address, CallError, Client, Cluster, ConnectFailure, ConnectionOpti
 use env::sync::Mutex;
 use env::{Env, Instant};
 use private_api::links::check_link_name;
-use protocol::Uuid;
+use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use crate::context::Context;
@@ -49,6 +49,14 @@ impl Source {
         let cluster = client.metadata(topics).await.map_err(|error| self.describe(&error))?;
         cluster_id.map_or(Ok(()), |expected| self.check_id(cluster.id.as_deref(), expected))?;
         Ok((client, cluster))
+    }
+
+    /// Whether the source responds, and says that it has no such topic.
+    pub async fn lacks_topic(&self, name: &str) -> bool {
+        let metadata = self.metadata(Topics::Named { names: &[name.to_owned()], create: false }, None).await;
+        metadata.is_ok_and(|(_, cluster)| {
+            cluster.topic(name).is_some_and(|it| it.error == ErrorCode::UnknownTopicOrPartition)
+        })
     }
 
     pub fn check_id(&self, found: Option<&str>, expected: &str) -> Result<(), String> {

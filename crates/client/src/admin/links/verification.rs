@@ -5,6 +5,7 @@ use std::ops::Range;
 use env::collections::ColdSort;
 use env::join::{BoxedFuture, join_all};
 use private_api::links::{CompareLink, Extent, LinkStatus, MirrorBatches, Phase, Side, TopicState, TopicStatus};
+use protocol::ErrorCode;
 use serde::Serialize;
 
 use super::batch_comparison::{BatchComparison, compare_from};
@@ -101,6 +102,9 @@ async fn compare_all<'a>(
         }
         match found.compare_partition(session, target, is_deep).await {
             Ok(offsets) => compacted.extend(offsets.map(|offsets| (*target, offsets))),
+            Err(error) if error.code == Some(ErrorCode::ResourceNotFound) => {
+                found.not_compared.push(format!("The source lacks {}, which is promoted here.", target.name()));
+            }
             Err(error) => found.errors.push(format!("{} cannot be read: {error}.", target.name())),
         }
     }
@@ -116,7 +120,8 @@ impl Verification {
                 return Vec::new();
             }
             TopicState::Stopped(reason) => self.differences.push(format!(
-                "The mirror {name} has stopped. {} `ottla link repair {link} {name}` mirrors it again.",
+                "The mirror {name} has stopped. {} `ottla link repair {link} {name}` mirrors it again. If the source \
+                 lacks it, `ottla link promote {link} --topic {name}` keeps it.",
                 reason.text
             )),
             TopicState::Copying | TopicState::Mirror | TopicState::Drill | TopicState::Promoted => {}

@@ -107,6 +107,54 @@ fn a_link_with_only_a_consumer_s_permissions_mirrors_but_promises_no_atomic_fail
 }
 
 #[test]
+fn a_group_or_a_topic_that_the_other_cluster_hides_is_not_taken_for_a_missing_one() {
+    with_sites(1, &SASL, async |east, west| {
+        fill(&east).await;
+        east.ok("group seek readers --to 1 --topic orders").await;
+        for cluster in [&east, &west] {
+            cluster.ok("acl add --allow User:link --operation describe,describe-configs --cluster").await;
+        }
+        east.ok("acl add --allow User:link --operation read,describe-configs --topic *").await;
+        east.ok("acl add --allow User:link --operation describe --group *").await;
+        use_password(&east, &west, "right-sesame").await;
+        use_password(&west, &east, "right-sesame").await;
+        west.create_link().await;
+
+        east.ok("acl remove --allow User:link --operation describe --group *").await;
+        west.until_finding("link-source-fails", &["hides 1 of the groups", "--exclude-groups"]).await;
+        west.expect("link promote dr --wait 5s", 11, "hides 1 of the groups").await;
+
+        west.ok("link failover dr").await;
+        east.expect("link reverse dr", 1, "hides orders from the link").await;
+        west.ok("acl add --allow User:link --operation read,describe-configs --topic *").await;
+        east.expect("link reverse dr", 1, "hides 1 of the groups").await;
+        west.ok("acl add --allow User:link --operation describe --group *").await;
+        east.ok("link reverse dr").await;
+        assert_mirrored(&west, &east, "orders").await;
+    });
+}
+
+#[test]
+fn a_topic_that_only_the_former_source_has_is_kept_and_does_not_block_the_failback() {
+    with_sites(1, &[], async |east, west| {
+        fill(&east).await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        east.ok("topic create late -p 1").await;
+        east.write("late", 0, "only-copy").await;
+
+        east.expect("link reverse dr", 0, "has not promoted the topic late").await;
+        east.until_finding("link-incomplete", &["late", "ottla link promote dr --topic"]).await;
+        east.ok("link promote dr --topic late").await;
+        east.catch_up().await;
+        east.expect("link verify dr", 0, "The source lacks late/0").await;
+        east.ok(&format!("link switchover dr --source-bootstrap-server {}", west.address())).await;
+        assert_mirrored(&east, &west, "late").await;
+        assert_eq!(west.records("late").await, "0@0:only-copy");
+    });
+}
+
+#[test]
 fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
     with_sites(1, &[], async |source, standby| {
         fill(&source).await;
@@ -127,6 +175,7 @@ fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
         standby
             .until_finding("link-source-fails", &["responds in place of the source", "ottla link failover dr"])
             .await;
+        standby.expect("link check dr", 1, "responds in place of the source").await;
         let unverified = standby.expect("link verify dr", 12, "error: orders/0 cannot be read").await;
         unverified.expect(12, "error: Configs, group offsets and ACLs cannot be compared");
         standby.expect("link status dr --wait 3s", 12, "responds in place of the source").await;
@@ -247,6 +296,8 @@ fn a_topic_or_a_group_that_exists_is_reported_and_left_alone() {
         standby.expect("link create dr", 0, "will not mirror orders").await;
         standby.until_finding("link-incomplete", &["orders", "--exclude-topics"]).await;
         standby.until_finding("link-incomplete", &["readers"]).await;
+        let switchover = format!("link switchover dr --source-bootstrap-server {}", source.address());
+        standby.expect(&switchover, 11, "would leave something behind").await;
         standby.expect("link failover dr --dry-run", 0, "a topic of that name exists here").await;
         standby.expect("link promote dr --wait 5s", 11, "a topic of that name exists here").await;
         standby.ok("link alter dr --exclude-topics orders --exclude-groups readers").await;

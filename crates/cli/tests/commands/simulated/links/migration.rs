@@ -92,6 +92,25 @@ fn topics_move_one_by_one_with_their_groups_once_their_clients_have_stopped() {
 }
 
 #[test]
+fn a_group_that_also_reads_another_mirror_stays_held_until_it_is_named() {
+    with_sites(1, &[], async |old, new| {
+        for topic in ["orders", "invoices"] {
+            old.ok(&format!("topic create {topic} -p 1")).await;
+            old.write(topic, 0, "a b").await;
+            old.ok(&format!("group seek both --to 1 --topic {topic}")).await;
+        }
+        new.create_link().await;
+
+        new.expect("link promote dr --topic orders", 0, "both stays held, because it also has offsets in invoices")
+            .await;
+        old.ok("group seek both --to 2 --topic invoices").await;
+        new.expect("link promote dr --group both", 0, "offsets in invoices, which are no longer copied").await;
+        assert_eq!(new.offsets("both").await, json!([2, 1]));
+        new.ok("group seek both --to 0 --topic orders").await;
+    });
+}
+
+#[test]
 fn a_link_follows_its_settings_and_the_changes_of_its_source() {
     with_sites(1, &[], async |old, new| {
         for topic in ["orders", "logs"] {

@@ -218,7 +218,10 @@ fn a_switchover_takes_the_last_changes_of_configs_and_acls() {
         east.ok("topic create orders -p 1").await;
         east.ok("acl add --allow User:former --topic orders --operation read").await;
         west.ok("link create dr --acls").await;
+        east.ok("topic create gone -p 1").await;
         west.catch_up().await;
+        east.ok("topic delete gone").await;
+        west.ok("link promote dr --topic gone").await;
 
         east.ok("acl add --allow User:new --topic orders --operation read").await;
         east.ok("acl remove --allow User:former --topic orders --operation read").await;
