@@ -237,3 +237,17 @@ fn a_switchover_takes_the_last_changes_of_configs_and_acls() {
         }
     });
 }
+
+#[test]
+fn a_partition_that_is_added_after_a_failover_takes_records_and_is_mirrored_back() {
+    with_sites(1, &[], async |east, west| {
+        set_up(&east, &west).await;
+        west.ok("link failover dr").await;
+        west.ok("topic add-partitions orders --total 3").await;
+        west.write("orders", 2, "d").await;
+
+        east.ok("link reverse dr").await;
+        assert_mirrored(&west, &east, "orders").await;
+        assert_eq!(east.records("orders").await, "0@0:a 0@1:b 1@0:c 2@0:d");
+    });
+}
