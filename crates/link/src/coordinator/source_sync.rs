@@ -176,6 +176,11 @@ impl SourceSync {
         confirmations.await.into_iter().collect::<Result<(), String>>()?;
         changes.extend(missing.into_iter().map(|id| (id, GroupState::Expiring)));
 
+        if is_due {
+            let lost = known.iter().filter(|(id, state)| **state == GroupState::Expiring && !is_listed(id));
+            forget_expired(coordinator, lost.map(|(id, _)| id.to_string()).collect()).await?;
+        }
+
         let omitted = &mut self.omissions.groups;
         omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
         let is_mirrored = |topic: &String| topics.get(topic).is_some_and(|(_, it)| it.state != TopicState::Promoted);
@@ -209,6 +214,19 @@ impl SourceSync {
         };
         context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
     }
+}
+
+/// Gives up the groups that the source has lost, once their offsets have expired here too. Each call looks at some.
+async fn forget_expired(coordinator: &Coordinator, mut lost: Vec<String>) -> Result<(), String> {
+    if lost.len() > LOST_GROUPS_MAX {
+        let first = coordinator.context().broker.env.rng.next_u64() % lost.len() as u64;
+        lost.rotate_left(first as usize);
+        lost.truncate(LOST_GROUPS_MAX);
+    }
+
+    let local = store::read_groups(coordinator.context(), lost).await?;
+    let expired = local.into_iter().filter(|(_, offsets)| offsets.is_none());
+    coordinator.update(expired.map(|(id, _)| LinkUpdate::SetGroup { id, state: None }).collect()).await
 }
 
 fn lagging_metadata() -> String {

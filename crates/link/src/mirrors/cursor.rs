@@ -188,19 +188,30 @@ impl Cursor {
             _ => {}
         }
         self.position = Position::Following;
-        self.starved_since = None;
-
         let size_bytes = self.append(context, records).await?;
+
+        // A session says no more about a partition until it has new records, so a gap at its end begins here.
+        self.starved_since = None;
+        self.note_starvation(context.now());
         self.mirror.set_standing(Standing::Ok);
         Ok(size_bytes)
     }
 
     fn receive_nothing(&mut self, now: Instant) {
-        let has_more = self.source_end > Some(self.fetch_offset());
-        self.starved_since = (has_more && self.mirror.rules.is_compacted).then(|| self.starved_since.unwrap_or(now));
+        let gap = self.source_end.map(|end| Standing::EndsInGap(end.0));
+        if Some(self.mirror.standing()) == gap {
+            return;
+        }
+
+        self.note_starvation(now);
         if matches!(self.position, Position::Following) {
             self.mirror.set_standing(Standing::Ok);
         }
+    }
+
+    fn note_starvation(&mut self, now: Instant) {
+        let has_more = self.source_end > Some(self.fetch_offset());
+        self.starved_since = (has_more && self.mirror.rules.is_compacted).then(|| self.starved_since.unwrap_or(now));
     }
 
     /// Decides by the source's log start offset and its high watermark, which its leader tells only when it is current.

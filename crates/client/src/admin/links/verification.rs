@@ -161,6 +161,14 @@ impl Verification {
         }
         let offsets = self.compare_ends(target, &mirror, &source);
 
+        // Local retention may be ahead of the source's, but what a repair has skipped is missing for good.
+        let skipped = source.log_start..mirror.log_start.min(source.high_watermark);
+        if !skipped.is_empty() && reader.read(Side::Source, skipped.end - 1, Extent::OneBatch).await?.has_old_format {
+            let Range { start, end } = skipped;
+            self.differences
+                .push(format!("{name} lacks the offsets {start} to {end}, which end in Kafka's format v0 or v1."));
+        }
+
         let (extent, mut from, mut compacted_count) =
             (if is_deep { Extent::Batches } else { Extent::OneBatch }, offsets.start, 0);
         while from < offsets.end {

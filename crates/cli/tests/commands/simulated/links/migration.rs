@@ -111,6 +111,22 @@ fn a_group_that_also_reads_another_mirror_stays_held_until_it_is_named() {
 }
 
 #[test]
+fn a_group_that_the_source_has_deleted_is_given_up_when_its_offsets_expire() {
+    let keys = &["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=1000"];
+    with_sites(1, keys, async |old, new| {
+        old.ok("topic create orders -p 1").await;
+        old.ok("group seek readers --to 0 --topic orders").await;
+        new.create_link().await;
+
+        old.ok("group delete readers").await;
+        new.sleep(30).await;
+        assert_eq!(new.offsets("readers").await, json!([0]));
+        new.sleep(50).await;
+        assert_eq!(new.json("link status dr").await["held_groups"], 0);
+    });
+}
+
+#[test]
 fn a_link_follows_its_settings_and_the_changes_of_its_source() {
     with_sites(1, &[], async |old, new| {
         for topic in ["orders", "logs"] {
