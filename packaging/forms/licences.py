@@ -11,6 +11,8 @@ from .tools import ROOT, Failure, cargo, run
 LICENCE_FILE = re.compile(r"(?!.*\.(rs|py|js|toml)$)((un)?licen[cs]e|copying|copyright|notice).*|.*\.licen[cs]e(\.txt)?",
                           re.IGNORECASE)
 NOT_LINKED = {"benches", "examples", "node_modules", "tests"}
+# Each of these crates is published without its licence file, which another crate of the same repository has.
+LICENCE_IS_IN = {"mimalloc": "libmimalloc-sys"}
 RULE = "=" * 80
 INTRODUCTION = """\
 Ottla is under the Apache License 2.0. Its binary contains the works that are listed here, each followed by its licence
@@ -23,7 +25,11 @@ The binary also contains the Rust standard library, copyright The Rust Project D
 def text() -> str:
     # Many works have the same text, which is printed once.
     works_by_text: dict[str, list[str]] = {}
-    for name, licence, directory in linked_crates():
+    crates = linked_crates()
+    directories = {name.split()[0]: directory for name, _, directory in crates}
+    for name, licence, directory in crates:
+        if sibling := LICENCE_IS_IN.get(name.split()[0]):
+            directory = directories[sibling]
         is_ours = directory.is_relative_to(ROOT / "crates")
         files = list(licence_files(directory))
         if not files and not is_ours:
