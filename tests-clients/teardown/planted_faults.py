@@ -27,6 +27,7 @@ from run import checks_of
 
 BINARY, HOME = map(Path, sys.argv[1:3])
 PANICS_FIRST = HOME / "panics-first"
+PANIC = "\nthread 'main' (1) panicked at crates/ottla/src/main.rs:1:1:\na planted panic"
 CONFIGURED = "a-configured-password"
 # A node that has run before starts without this class, and logs an error.
 FOREIGN_CLASS = {"security.providers": "com.example.Own"}
@@ -99,8 +100,8 @@ def judge(case: Case, outcome) -> None:
 
 
 def main() -> None:
-    # The binary panics if no thread can get its stack. The node then serves, as it does after a contained panic.
-    PANICS_FIRST.write_text(f'#!/bin/sh\nulimit -c 0\nRUST_MIN_STACK={1 << 60} "{BINARY}" "$@"\nexec "{BINARY}" "$@"\n')
+    # No input is known to make the binary panic, so a script logs one. The node then serves, as it does after a contained panic.
+    PANICS_FIRST.write_text(f'#!/bin/sh\necho "{PANIC}" >&2\nexec "{BINARY}" "$@"\n')
     PANICS_FIRST.chmod(0o755)
 
     # The nodes run before the checks begin, whose timeout must not include a wait for slots.
