@@ -265,7 +265,8 @@ def a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once(cluste
 def certificate(home, domain, serial):
     """The keys of a secret that cert-manager would write: an RSA key in PKCS#1, and a certificate without a subject."""
     if not (home / "ca.crt").exists():
-        call("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt", cwd=home)
+        call("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt",
+             "-addext", "keyUsage=keyCertSign", cwd=home)
     call("openssl", "genrsa", "-traditional", "-out", "tls.key", cwd=home)
     call("openssl", "req", "-x509", "-key", "tls.key", "-subj", "/", "-CA", "ca.crt", "-CAkey", "ca.key", "-set_serial", serial,
          "-addext", f"subjectAltName=critical,DNS:{domain},DNS:*.{domain}", "-addext", "basicConstraints=CA:FALSE",

@@ -16,7 +16,8 @@ def make_certificates(folder: Path, key_password=None, addresses=("127.0.0.1",))
     def openssl(*arguments):
         subprocess.run(["openssl", *map(str, arguments)], check=True, capture_output=True, cwd=folder)
     new = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
-    openssl("req", "-x509", *new, "-keyout", "authority.key", "-out", "authority.pem", "-days", DAYS, "-subj", "/CN=authority")
+    openssl("req", "-x509", *new, "-keyout", "authority.key", "-out", "authority.pem", "-days", DAYS, "-subj", "/CN=authority",
+            "-addext", "keyUsage=keyCertSign")
     (folder / "names").write_text("subjectAltName=DNS:localhost" + "".join(f",IP:{address}" for address in addresses) + "\n")
     for name, subject in SUBJECTS.items():
         openssl("req", *new, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", subject)

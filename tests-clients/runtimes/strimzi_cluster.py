@@ -91,7 +91,7 @@ class StrimziCluster:
         """Makes a CA that signs from now on, and that is trusted beside the earlier ones."""
         self.ca_generation += 1
         call("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/O=io.strimzi/CN=cluster-ca v{self.ca_generation}",
-             "-keyout", "ca.key", "-out", "ca.crt", cwd=self.home)
+             "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", "ca.crt", cwd=self.home)
         with open(self.home / "trusted.crt", "a") as trusted:
             trusted.write((self.home / "ca.crt").read_text())
         bundle = (self.home / "trusted.crt").read_text()
