@@ -34,7 +34,7 @@ class Timing:
     warm_up_seconds: float
     seconds: float
 
-    def at_least(self, least: "Timing") -> "Timing":
+    def at_least(self, least: Timing) -> Timing:
         return Timing(max(self.warm_up_seconds, least.warm_up_seconds), max(self.seconds, least.seconds))
 
 

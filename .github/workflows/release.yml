@@ -29,7 +29,10 @@ jobs:
       - name: Install the tools
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends busybox ca-certificates libgssapi-krb5-2 netcat-openbsd python3-venv
+          apt-get install --yes --no-install-recommends busybox ca-certificates libgssapi-krb5-2 netcat-openbsd
+          # Debian's Python is too old.
+          micromamba create --yes --prefix "$RUNNER_TEMP/python" --channel conda-forge "python=$(cat .python-version)" pip
+          echo "$RUNNER_TEMP/python/bin" >>"$GITHUB_PATH"
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'
@@ -62,6 +65,9 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - uses: actions/download-artifact@v8
         with:
           pattern: packages-*

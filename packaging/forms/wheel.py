@@ -18,7 +18,7 @@ Summary: {summary}
 License: Apache-2.0
 Classifier: Framework :: Pytest
 Classifier: Operating System :: POSIX :: Linux
-Requires-Python: >=3.9
+Requires-Python: >=3.14
 """
 
 

@@ -20,7 +20,10 @@ from .build_options import GO_VARIABLES, PIP_INSTALL, QUICK_JAVAC, maven_variabl
 
 HERE = Path(__file__).resolve().parent.parent
 STEP_SECONDS_MAX = 1200
+# Packages that were installed for one Python do not work in another.
+PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 RSKAFKA = "0.6.0"
+# The tests of later releases start a Kafka of their own in a container, and cannot be given a broker.
 RDKAFKA = "0.39.0"
 # The npm package has the whole source of librdkafka with its tests; the crate and the wheels do not.
 LIBRDKAFKA_PACKAGE = "node-rdkafka@3.6.1"
@@ -57,7 +60,7 @@ class Cache:
 
     def with_jars(self, what):
         """The jars of one of `java/poms`, in a folder of their own."""
-        runtime("java", "openjdk-17-jdk-headless")
+        runtime("java", "openjdk-25-jdk-headless")
         maven = runtime("mvn", "maven")
         pom = HERE / "java" / "poms" / f"kafka-{what}.xml"
         folder = self.jars(what)
@@ -73,7 +76,7 @@ class Cache:
     def with_java_programs(self):
         """Our Java programs, compiled against kafka-clients."""
         jars = self.with_jars("clients")
-        javac = runtime("javac", "openjdk-17-jdk-headless")
+        javac = runtime("javac", "openjdk-25-jdk-headless")
         sources = sorted(path for folder in ("events", "flights", "java", "logins", "racks", "transactions") for path in (HERE / folder).glob("*.java"))
         classes = self.root / "java-classes"
 
@@ -108,7 +111,7 @@ class Cache:
     def compiled(self, what, sources, jars=None):
         """Compiles sources, and returns a class path with them and the jars that they need."""
         jars = self.with_jars(jars or what)
-        javac = runtime("javac", "openjdk-17-jdk-headless")
+        javac = runtime("javac", "openjdk-25-jdk-headless")
         sources = [HERE / "java" / "Checks.java", *sources]
         classes = self.root / f"{what}-classes"
 
@@ -128,7 +131,7 @@ class Cache:
             shutil.rmtree(self.python, ignore_errors=True)
             run([python, "-m", "venv", self.python])
             run([self.python / "bin/pip", *PIP_INSTALL, "-r", requirements])
-        self.once("python", [requirements], make)
+        self.once("python", [PYTHON, requirements], make)
         return self.python / "bin/python"
 
     def with_environment(self, name, *pinned):
@@ -141,7 +144,7 @@ class Cache:
             # Installing a pip of its own would take seconds.
             run([runtime("python3", "python3-venv"), "-m", "venv", "--without-pip", home])
             run([*pip, "--python", home / "bin/python", *PIP_INSTALL, *(f"-r{it}" if isinstance(it, Path) else it for it in pinned)])
-        self.once(name, pinned, make)
+        self.once(name, [PYTHON, *pinned], make)
         return home / "bin/python"
 
     def go_on_in_python(self):

@@ -41,7 +41,7 @@ class ConsoleBehindNginx(Console):
 
 
 class SignOn(Operations):
-    client, version, language = "oidc-provider and Chromium", "9.13.3", "JavaScript, Python"
+    client, version, language = "oidc-provider and Chromium", "9.17.0", "JavaScript, Python"
 
     def __init__(self) -> None:
         super().__init__("http_sign_on", "single sign-on through a real OpenID provider: behind nginx, with short tokens, during faults")

@@ -13,7 +13,7 @@ OPENED = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in (
 class Connect(OurProgram):
     name = "connect"
     client = "Kafka Connect"
-    version = "4.3.1"
+    version = "4.4.0"
     language = "Java"
     exercises = ("a distributed worker with file source and sink, its configuration, offsets and status in compacted "
                  "topics; broker and worker killed; pause, resume, offsets, delete")
@@ -47,7 +47,7 @@ class ConnectExactlyOnce(Connect):
 class Streams(OurProgram):
     name = "streams"
     client = "Kafka Streams"
-    version = "4.3.1"
+    version = "4.4.0"
     language = "Java"
     exercises = ("a join, a repartitioned count by window, stores with changelogs, under both group protocols: every record "
                  "counted once while instances come and go and the broker is killed; groups described, listed, deleted")

@@ -24,7 +24,7 @@ class Examples(Suite):
     def prepare(self, cache):
         cache.with_python()
         cache.with_jars("clients")
-        runtime("javac", "openjdk-17-jdk-headless")
+        runtime("javac", "openjdk-25-jdk-headless")
         cache.with_go_program("franz")  # This fetches and compiles the modules that `go run` needs.
         cache.with_node()
 

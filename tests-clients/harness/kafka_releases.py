@@ -20,7 +20,7 @@ def java_of(cache: Cache, release, jvm=Kafka.QUICK_JVM):
     logging = LOGGING[0] if release in ("2.8", "3.9") else LOGGING[1]
     # The archive is made by a node in KRaft mode, and Kafka 2.8 runs only with ZooKeeper here.
     archive = [] if release == "2.8" else [f"-XX:SharedArchiveFile={class_archive(cache, jars)}"]
-    return [runtime("java", "openjdk-17-jdk-headless"), *jvm, *archive, "-Xlog:disable", logging, "-cp", f"{jars}/*"]
+    return [runtime("java", "openjdk-25-jdk-headless"), *jvm, *archive, "-Xlog:disable", logging, "-cp", f"{jars}/*"]
 
 
 def class_archive(cache, jars):

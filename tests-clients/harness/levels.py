@@ -14,7 +14,7 @@ FIRST_RELEASE = HERE.parent / "crates/ottla/tests/releases/9153469/killed.tar.zs
 class NewLevels(OurProgram):
     name = "new-levels"
     client = "Kafka's tools, kafka-clients and Kafka Streams"
-    version = "4.3.1, 4.4.0"
+    version = "4.4.0"
     language = "Java"
     exercises = ("a data directory of Ottla's first release: `kafka-features.sh upgrade` raises its levels, then it serves transactions, "
                  "share groups and streams groups")

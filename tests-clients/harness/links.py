@@ -15,7 +15,7 @@ class Link(Takeover):
 
 class MovingClients(Link):
     client = "kafka-clients, confluent-kafka, franz-go and Ottla's commands"
-    version = "4.4.0, 2.16.1 and 1.22.3"
+    version = "4.4.0, 2.16.2 and 1.22.6"
     language = "Java, Python (librdkafka), Go, Rust"
 
     def prepare(self, cache: Cache) -> None:
@@ -25,7 +25,7 @@ class MovingClients(Link):
 
 
 class StreamsStandby(Link):
-    client, version, language = "Kafka Streams, confluent-kafka and Ottla's commands", "4.3.1 and 2.16.1", "Java, Python (librdkafka), Rust"
+    client, version, language = "Kafka Streams, confluent-kafka and Ottla's commands", "4.4.0 and 2.16.2", "Java, Python (librdkafka), Rust"
 
     def prepare(self, cache: Cache) -> None:
         super().prepare(cache)

@@ -25,8 +25,8 @@ WAITING_FILE = "OTTLA_TEST_WAITING_FILE"
 
 # The lock guards all slots of this process, and the two sets.
 _lock = threading.Lock()
-_waiting: set["Slots"] = set()
-_running: set["Slots"] = set()
+_waiting: set[Slots] = set()
+_running: set[Slots] = set()
 
 
 class TooFewSlots(RuntimeError):
@@ -103,7 +103,7 @@ class Slots:
                     slot.close()
             return len(self._held) == self._wanted
 
-    def _join(self, tests: set["Slots"]) -> None:
+    def _join(self, tests: set[Slots]) -> None:
         with _lock:
             _waiting.discard(self)
             _running.discard(self)

@@ -16,7 +16,7 @@ class Operations(OurProgram):
     """Runs `operations/KIND.py`, which starts clusters of its own. Any attribute of a suite may be given by its name."""
 
     client = "confluent-kafka and Ottla's commands"
-    version = "2.16.1"
+    version = "2.16.2"
     language = "Python, Rust"
     waits_mostly = True
     needs_broker = False
@@ -100,7 +100,7 @@ class ProxyOperations(Operations):
 class KerberosOperations(RawOperations):
     """Starts a KDC, at which Java, kcat and sarama log in too."""
 
-    client, version, language = "kafka-clients, kcat, sarama and Ottla's commands", "4.3.1, 1.7.1 and 1.61.1", "Java, C, Go, Rust"
+    client, version, language = "kafka-clients, kcat, sarama and Ottla's commands", "4.4.0, 1.7.1 and 1.63.0", "Java, C, Go, Rust"
 
     def prepare(self, cache):
         super().prepare(cache)

@@ -12,7 +12,7 @@ class Packages(OurProgram):
     """Runs a program of `packages/` with Ottla's binary and a temporary directory outside the checkout."""
 
     client = "confluent-kafka"
-    version = "2.16.1"
+    version = "2.16.2"
     language = "Python"
     needs_broker = False
     own_nodes = 4

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 from .build_options import GO_VARIABLES, PIP_INSTALL
-from .cache import HERE, Cache, run, runtime
+from .cache import HERE, PYTHON, Cache, run, runtime
 from .operations import NamespaceOperations, Operations
 from .results import NOT_RUN, Check
 from .suite import Run
@@ -21,7 +21,7 @@ def with_serializers(cache: Cache) -> None:
         shutil.rmtree(packages, ignore_errors=True)
         run([python, "-m", "pip", *PIP_INSTALL, "--no-deps", "--target", packages, "-r", requirements])
 
-    cache.once(packages.name, [requirements], make)
+    cache.once(packages.name, [PYTHON, requirements], make)
 
 
 def with_go_serializers(cache: Cache) -> Path:
@@ -69,7 +69,7 @@ class Serializers(Registry):
 
 
 class AllSerializers(Serializers):
-    client, version = "Confluent's serializers for Python, Go and JavaScript, and franz-go's sr", "2.16.1, 2.14.1, 1.10.1 and 1.9.0"
+    client, version = "Confluent's serializers for Python, Go and JavaScript, and franz-go's sr", "2.16.2, 2.16.1, 1.10.1 and 1.9.0"
     language = "Python, Go, JavaScript"
 
     def prepare(self, cache: Cache) -> None:

@@ -109,7 +109,7 @@ class Testcontainers(Runtime):
         jars = cache.with_jars("testcontainers")
         homes = {
             "GO": built("go", [runtime("go", "golang-go"), "build", "-o", "module"], ["go", "vet"]),
-            "JAVA": built("java", [runtime("javac", "default-jdk-headless"), "-cp", f"{jars}/*", "Start.java"], ["ln", "-s", str(jars), "jars"]),
+            "JAVA": built("java", [runtime("javac", "openjdk-25-jdk-headless"), "-cp", f"{jars}/*", "Start.java"], ["ln", "-s", str(jars), "jars"]),
             "NODE": built("node", [runtime("npm", "npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--silent"]),
             "PYTHON": built("python", [runtime("python3", "python3-venv"), "-m", "venv", "venv"],
                             ["venv/bin/pip", *PIP_INSTALL, "-r", "requirements.txt"]),

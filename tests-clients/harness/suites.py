@@ -56,7 +56,7 @@ class Kcat(OurProgram):
 class KafkaTools(OurProgram):
     name = "kafka-tools"
     client = "Kafka's console tools"
-    version = "4.3.1"
+    version = "4.4.0"
     language = "Java"
     exercises = ("topics, console producer and consumer, consumer groups with reset-offsets, get-offsets, "
                  "delete-records, configs, dump-log of the broker's own segment file")
@@ -70,7 +70,7 @@ class KafkaTools(OurProgram):
 
 class ConfluentKafka(OurProgram):
     name = client = "confluent-kafka"
-    version = "2.16.1"
+    version = "2.16.2"
     language = "Python (librdkafka)"
     exercises = BEHAVIOUR
 
@@ -105,7 +105,7 @@ class PlantedFaults(ConfluentKafka):
 class KafkaPython(OurProgram):
     name = client = "kafka-python"
     properties = ONE_TASK_THREAD
-    version = "3.0.12"
+    version = "3.0.13"
     language = "Python"
     exercises = BEHAVIOUR
 
@@ -119,7 +119,7 @@ class KafkaPython(OurProgram):
 class KafkaPythonOwn(Suite):
     name = "kafka-python-own"
     client = "kafka-python"
-    version = "3.0.12"
+    version = "3.0.13"
     language = "Python"
     exercises = "its own integration tests, from its source distribution"
     properties = {"group.min.session.timeout.ms": "1000"}
@@ -170,7 +170,7 @@ class KafkaJs(OurProgram):
 class Platformatic(KafkaJs):
     name = "platformatic"
     client = "@platformatic/kafka"
-    version = "1.35.0"
+    version = "2.20.0"
     exercises = "acks, codecs, headers, nulls, idempotence, offsets, groups across SIGKILL, admin of topics, configs, groups"
 
     def command(self, run):
@@ -179,7 +179,7 @@ class Platformatic(KafkaJs):
 
 class FranzGo(OurProgram):
     name = client = "franz-go"
-    version = "1.22.3"
+    version = "1.22.6"
     language = "Go"
     exercises = BEHAVIOUR
     program = "franz"
@@ -193,14 +193,14 @@ class FranzGo(OurProgram):
 
 class Sarama(FranzGo):
     name = client = "sarama"
-    version = "1.61.1"
+    version = "1.63.0"
     program = "sarama"
 
 
 class Monitors(FranzGo):
     name = program = "monitors"
     client = "franz-go and sarama, as kminion and kafka_exporter use them"
-    version = "1.22.3, 1.61.1"
+    version = "1.22.6, 1.63.0"
     exercises = ("what monitors of consumers ask: configs, log directories, groups, lag; `__consumer_offsets` read and its "
                  "records taken apart, tombstones too; an end to end probe")
 
@@ -262,7 +262,7 @@ class SchemaRegistry(JavaClient):
 class Karapace(OurProgram):
     name = "karapace"
     client = "confluent-kafka, as Karapace uses it"
-    version = "2.16.1"
+    version = "2.16.2"
     language = "Python (librdkafka)"
     exercises = "a compacted topic of one partition as a store, across SIGKILL; a group of type `sr` that chooses a master"
 
@@ -395,7 +395,7 @@ class OttlaCommands(Suite):
 class Prometheus(OurProgram):
     name = "prometheus"
     client = "prometheus_client, and confluent-kafka for traffic"
-    version = "0.26.0"
+    version = "0.27.0"
     language = "Python"
     exercises = ("`/metrics` in both text formats, read by Prometheus' own reader for Python, whose OpenMetrics is strict; "
                  "a group's lag beside what its consumer reckons")

@@ -12,11 +12,13 @@ from .registry import with_serializers
 from .tiering import Tiering
 
 DIRECTORY = HERE / "tables"
+READERS = (DIRECTORY / "requirements.txt", DIRECTORY / "requirements-duckdb.txt")
+# Iceberg has no runtime for a later Spark.
 PYSPARK = "pyspark==4.1.4"
 
 
 def with_readers(cache: Cache) -> Path:
-    return cache.with_environment("table-readers", DIRECTORY / "requirements.txt")
+    return cache.with_environment("table-readers", *READERS)
 
 
 def with_azure_readers(cache: Cache) -> Path:
@@ -30,7 +32,7 @@ def with_spark(cache: Cache) -> Path:
 
 
 def with_datafusion(cache: Cache) -> Path:
-    return cache.with_environment("table-datafusion", DIRECTORY / "requirements.txt", DIRECTORY / "requirements-datafusion.txt")
+    return cache.with_environment("table-datafusion", *READERS, DIRECTORY / "requirements-datafusion.txt")
 
 
 def with_trino(cache: Cache) -> Path:
@@ -53,7 +55,7 @@ def with_debezium(cache: Cache) -> str:
 
 
 class Tables(Tiering):
-    client, version = "DuckDB, PyIceberg and Ottla's commands", "1.5.5 and 0.12.0"
+    client, version = "DuckDB, PyIceberg and Ottla's commands", "2.0.0 and 0.12.0"
 
     def __init__(self, kind: str, exercises: str, *fetches: Callable[[Cache], object], **attributes: object) -> None:
         super().__init__(kind, exercises, with_readers, with_serializers, *fetches, **{"name": f"tables-{kind}"} | attributes)
@@ -85,7 +87,7 @@ TABLE_SUITES = [
     Tables("flights", "real flights as Avro, through a change of their schema, aborted transactions and killed brokers, are read from MinIO "
            "by the lines of `ottla table describe`", with_minio, Cache.with_node, words=("pyiceberg",), waits_mostly=False),
     Tables("flights", "the same with Spark too, from MinIO and from a directory", with_minio, Cache.with_node, with_spark, words=("spark",),
-           name="tables-spark", client="Spark, DuckDB and PyIceberg", version="4.1.4, 1.5.5 and 0.12.0", waits_mostly=False),
+           name="tables-spark", client="Spark, DuckDB and PyIceberg", version="4.1.4, 2.0.0 and 0.12.0", waits_mostly=False),
     Tables("schemas", "generated Avro, Protobuf and JSON schemas evolve; raw and undecodable records; a topic that is created again, "
            "a name that is taken, a store that is down, and logins", with_minio),
     Tables("external_catalog", "Iceberg's own REST catalog, with another writer, upkeep, a rollback, a dropped table, lost responses, TLS and a token",
@@ -97,12 +99,12 @@ TABLE_SUITES = [
            "container, all with separate controllers", with_minio, waits_mostly=False),
     Tables("debezium", "Debezium captures PostgreSQL as JSON and as Avro, through ALTER TABLE and kills of a broker and of Connect, and the "
            "printed query for the latest rows gives the database's", with_postgresql, with_debezium,
-           client="Debezium, PostgreSQL and DuckDB", version="3.7.1, 18.6 and 1.5.5", language="Java, Python, Rust", waits_mostly=False),
+           client="Debezium, PostgreSQL and DuckDB", version="3.7.1, 18.6 and 2.0.0", language="Java, Python, Rust", waits_mostly=False),
     Tables("engines", "three engines log in at the token endpoint, and read all types, evolved schemas, partitions, merged and expired files, "
            "and the latest rows from MinIO", with_minio, with_trino, with_spark, with_datafusion,
            client="Trino, Spark and DataFusion", version="434, 4.1.4 and 53.0.0", language="Java, Python, Rust", waits_mostly=False),
     TablesInOwnNetwork("csv_guide", "a public CSV file reaches SQL by the commands of docs/csv.md", Cache.with_node, with_datafusion,
-                       client="DuckDB, DataFusion and Ottla's commands", version="1.5.5 and 53.0.0"),
+                       client="DuckDB, DataFusion and Ottla's commands", version="2.0.0 and 53.0.0"),
     TablesInOwnNetwork("azurite_tables", "a table in Azurite, through a killed broker and a merge of its files", with_azurite, with_azure_readers,
-                       name="tables-azure"),
+                       name="tables-azure", version="1.5.5 and 0.12.0"),
 ]

@@ -33,7 +33,7 @@ class Replacement(Takeover):
     """Runs the scenario of `takeover/replacement.py` whose name contains `word`."""
 
     client = "kafka-clients, Kafka Streams, confluent-kafka and Ottla's commands"
-    version = "4.3.1 and 2.16.1"
+    version = "4.4.0 and 2.16.2"
     language = "Java, Python (librdkafka), Rust"
 
     def __init__(self, variant, release, word, exercises):
@@ -60,7 +60,7 @@ class TieredTakeover(Takeover):
 
 
 class MirrorMaker(Takeover):
-    client, version, language = "MirrorMaker 2", "4.3.1", "Java"
+    client, version, language = "MirrorMaker 2", "4.4.0", "Java"
 
     def prepare(self, cache):
         super().prepare(cache)

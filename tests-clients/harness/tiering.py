@@ -35,7 +35,7 @@ class Tiering(Operations):
 
 
 class TieredFlights(Tiering):
-    client, version, language = "kafka-clients, confluent-kafka and Ottla's commands", "4.3.1 and 2.16.1", "Java, Python, Rust"
+    client, version, language = "kafka-clients, confluent-kafka and Ottla's commands", "4.4.0 and 2.16.2", "Java, Python, Rust"
     waits_mostly = False
 
     def prepare(self, cache: Cache) -> None:

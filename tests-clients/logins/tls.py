@@ -67,7 +67,7 @@ def a_certificate_is_renewed(certificates, tools):
 
         def alter_by_tool(path):
             configs = f"{key}={path},{key.replace('keystore.location', 'key.password')}={os.environ['KEY_PASSWORD']}"
-            command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{tools}/*", "kafka.admin.ConfigCommand",
+            command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{tools}/*", "org.apache.kafka.tools.ConfigCommand",
                        "--bootstrap-server", BOOTSTRAP, "--entity-type", "brokers", "--entity-name", "0", "--alter",
                        "--add-config", configs]
             altered = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)

@@ -28,7 +28,7 @@ hostname "$3"
 [ -z "$4" ] || mount --bind "$1/var-lib" /var/lib
 echo ready
 read -r _"""
-TOOLS = {"kafka-topics.sh": "org.apache.kafka.tools.TopicCommand", "kafka-configs.sh": "kafka.admin.ConfigCommand"}
+TOOLS = {"kafka-topics.sh": "org.apache.kafka.tools.TopicCommand", "kafka-configs.sh": "org.apache.kafka.tools.ConfigCommand"}
 device_numbers = itertools.count()
 
 

@@ -107,11 +107,11 @@ class Instance:
         text = None if body is None else json.dumps(body)
         return self.api.request(method, f"{self.path}/{route}".rstrip("/"), text, {"Content-Type": V2} | (headers or {}))
 
-    def subscribe(self, *topics: str) -> "Instance":
+    def subscribe(self, *topics: str) -> Instance:
         self.call("POST", "subscription", {"topics": topics}).expect(204)
         return self
 
-    def assign(self, topic: str, partition: int = 0) -> "Instance":
+    def assign(self, topic: str, partition: int = 0) -> Instance:
         self.call("POST", "assignments", {"partitions": [at(topic, partition)]}).expect(204)
         return self
 

@@ -44,7 +44,7 @@ class Shape:
     scenario: str = ""
 
     @classmethod
-    def draw(cls, scenario: str, seed: int, *limits: list[str]) -> "Shape":
+    def draw(cls, scenario: str, seed: int, *limits: list[str]) -> Shape:
         """Each limit narrows the lines of which it has words, as far as the limits before it allow."""
         chosen = {}
         for line, choices in WORDS.items():

@@ -11,12 +11,12 @@ from behaviour import Behaviour, Record
 from checks import BOOTSTRAP, run
 
 logging.getLogger("kafka").setLevel(logging.CRITICAL)
-# The limit of the backoff is that of Kafka's Java client. By default kafka-python 3.0.12 waits up to 30 s before it reconnects. Its
+# The limit of the backoff is that of Kafka's Java client. By default kafka-python 3.0.13 waits up to 30 s before it reconnects. Its
 # metadata refresh has a second such backoff, during which a consumer keeps fetching with the leader epoch from before a restart.
 COMMON = {"bootstrap_servers": BOOTSTRAP, "reconnect_backoff_max_ms": 1_000}
 # The client's limit must be higher than the broker's, or the client refuses the large record itself.
 REQUEST_BYTES_MAX = 8_000_000
-# The time must not be shorter. If a poll ends between the answers to JoinGroup and SyncGroup, kafka-python 3.0.12 believes that
+# The time must not be shorter. If a poll ends between the answers to JoinGroup and SyncGroup, kafka-python 3.0.13 believes that
 # it has joined, sends no heartbeats and never joins again. With 200 ms that happened once in 138 joins on a busy machine.
 POLL_MS = 2_000
 

@@ -1,4 +1,4 @@
-"""A plugin of pytest for kafka-python's own tests. It mends a race of kafka-python 3.0.12, so that the tests judge the broker.
+"""A plugin of pytest for kafka-python's own tests. It mends a race of kafka-python 3.0.13, so that the tests judge the broker.
 
 The IO thread may already wait for the answer to its first Metadata request, which asks for no topics, when the consumer gets its
 topics. That answer cancels the next request (cluster.py: "TODO: handle future when old metadata request is currently in-flight"),

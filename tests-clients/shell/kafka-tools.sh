@@ -31,7 +31,7 @@ kafka-console-producer() { with_server $tools.ConsoleProducer "$@"; }
 kafka-console-consumer() { with_server $tools.consumer.ConsoleConsumer "$@"; }
 kafka-consumer-groups() { with_server $tools.consumer.group.ConsumerGroupCommand "$@"; }
 kafka-groups() { with_server $tools.GroupsCommand "$@"; }
-kafka-configs() { with_server kafka.admin.ConfigCommand "$@"; }
+kafka-configs() { with_server $tools.ConfigCommand "$@"; }
 kafka-get-offsets() { with_server $tools.GetOffsetShell "$@"; }
 kafka-delete-records() { with_server $tools.DeleteRecordsCommand "$@"; }
 kafka-transactions() { with_server $tools.TransactionsCommand "$@"; }
@@ -217,7 +217,7 @@ versions_cluster_and_features() {
 
 bootstrap_controller() {
   has "configs of the only controller" "process.roles=broker,controller" \
-    "$(java_tool kafka.admin.ConfigCommand --bootstrap-controller "$CONTROLLER" --describe --all --broker 0)"
+    "$(java_tool $tools.ConfigCommand --bootstrap-controller "$CONTROLLER" --describe --all --broker 0)"
 }
 
 check "kafka-topics: create, describe, list" topics_create_describe_list

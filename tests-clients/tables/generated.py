@@ -60,13 +60,13 @@ class Node:
     is_dropped: bool = False
     is_oneof: bool = False
     aliases: list[str] = field(default_factory=list)
-    all_children: list["Node"] = field(default_factory=list)
+    all_children: list[Node] = field(default_factory=list)
 
     @property
-    def children(self) -> list["Node"]:
+    def children(self) -> list[Node]:
         return [child for child in self.all_children if not child.is_dropped]
 
-    def walk(self) -> Iterator["Node"]:
+    def walk(self) -> Iterator[Node]:
         yield self
         for child in self.children:
             yield from child.walk()

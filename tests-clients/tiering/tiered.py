@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent), str(HERE.parent / "operations"), str(HERE.parent / "registry")]
@@ -19,7 +19,6 @@ from nodes import Cluster, Failed, Node, expect, expect_equal, wait_until
 from store_proxy import StoreProxy
 from stores import ACCESS_KEY, SECRET_KEY, Store
 
-AnyStore = TypeVar("AnyStore", bound=Store)
 BACKUP_KEY = f"{canaries.PASSWORD}-of-backups"
 QUICK = {"ottla.tier.lease.ms": 4000, "ottla.tier.lag.max.ms": 2000, "remote.log.manager.task.interval.ms": 250,
          "log.retention.check.interval.ms": 500, "broker.heartbeat.interval.ms": 500,
@@ -31,7 +30,7 @@ ALONE = {"default.replication.factor": 1, "min.insync.replicas": 1, "offsets.top
 TIERED = {"remote.storage.enable": "true", "local.retention.ms": "500", "retention.ms": "-1"}
 
 
-def start_store(cluster: Cluster, kind: type[AnyStore]) -> AnyStore:
+def start_store[AnyStore: Store](cluster: Cluster, kind: type[AnyStore]) -> AnyStore:
     store = kind(cluster.home)
     cluster.defer(store.stop)
     store.start()

@@ -11,7 +11,7 @@ use crate::tiers::Tier;
 use crate::{command, output_of};
 
 /// Mypy needs pytest for the types in the wheel's plugin, and confluent-kafka for those in the examples.
-const LINTERS: [&str; 4] = ["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0", "confluent-kafka==2.16.1"];
+const LINTERS: [&str; 4] = ["ruff==0.17.9", "mypy==2.5.0", "pytest==9.2.0", "confluent-kafka==2.16.2"];
 
 fn harness(root: &Path) -> Command {
     let mut harness = command(root, "python3");
@@ -40,7 +40,7 @@ impl Drop for Prefetch {
 
 pub fn check_tiers(root: &Path) -> Result<String, String> {
     let output = output_of(harness(root).arg("--list"));
-    let list = output.map_err(|problem| format!("{problem}The client suites need Python 3.11 or later, with venv."))?;
+    let list = output.map_err(|problem| format!("{problem}The client suites need Python 3.14 or later, with venv."))?;
     Ok(format!("{} client suites, each in one tier", list.lines().count()))
 }
 
@@ -105,7 +105,7 @@ pub fn package(root: &Path, arguments: &[String]) -> ExitCode {
     match program.arg(root.join("packaging/package.py")).args(arguments).status() {
         Ok(status) => ExitCode::from(status.code().unwrap_or(1) as u8),
         Err(error) => {
-            eprintln!("cargo xtask package needs Python 3.11 or later, and python3 cannot be run: {error}");
+            eprintln!("cargo xtask package needs Python 3.14 or later, and python3 cannot be run: {error}");
             ExitCode::FAILURE
         }
     }
@@ -126,8 +126,9 @@ pub fn lint(shell: &mut JobShell) -> Result<String, String> {
 
     let listed = shell.run(shell.command(&ruff).args(["check", "--show-files"]))?;
     let sources = listed.lines().filter(|file| file.ends_with(".py") && !file.contains("/tests-clients/"));
-    let options = ["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir=target/mypy"];
-    shell.run(shell.command(mypy).env("MYPYPATH", "tests-clients").args(options).args(sources))
+    let options = ["--strict", "--python-version=3.14", "--follow-imports=silent", "--allow-untyped-calls"];
+    let variables = [("MYPYPATH", "tests-clients"), ("MYPY_CACHE_DIR", "target/mypy")];
+    shell.run(shell.command(mypy).envs(variables).args(options).args(sources))
 }
 
 pub fn lint_javascript(shell: &mut JobShell) -> Result<String, String> {

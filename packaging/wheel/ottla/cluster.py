@@ -1,7 +1,5 @@
 """A temporary cluster, which is a process of `ottla dev`."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors
