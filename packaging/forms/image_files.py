@@ -4,6 +4,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from .binary import machine
 from .inputs import SOURCES, Inputs
 from .tools import ROOT, Failure, MissingTool, run, tool
 
@@ -88,7 +89,8 @@ def system_files(ottla: Path) -> dict[str, Entry]:
 
 
 def libraries_of(program: Path) -> list[str]:
-    listing = run(tool("ldd", "libc-bin"), program, env={"LD_LIBRARY_PATH": "", "LD_PRELOAD": ""})
+    """Prefers the libraries of packages to others that the loader knows, such as the libgcc of a newer compiler."""
+    listing = run(tool("ldd", "libc-bin"), program, env={"LD_LIBRARY_PATH": f"/lib/{machine()}-linux-gnu", "LD_PRELOAD": ""})
     if "not found" in listing:
         raise Failure(f"{program} needs a library that this machine lacks:\n{listing}")
     return re.findall(r"(/\S+) \(0x", listing)
