@@ -172,6 +172,8 @@ fn complains(output: &str) -> bool {
 fn dump(tools: &Path, options: &[&str], files: &[&Path]) -> String {
     let files: Vec<&str> = files.iter().map(|file| file.to_str().unwrap()).collect();
     let output = Command::new("java")
+        // Java would otherwise end the output with a warning about how Kafka unmaps an index.
+        .arg("--sun-misc-unsafe-memory-access=allow")
         .args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
         .arg(tools.join("*"))
         .arg("org.apache.kafka.tools.DumpLogSegments")
