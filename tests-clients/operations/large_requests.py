@@ -109,6 +109,23 @@ def queries(topics, groups):
         "check-access": {"principal": "User:0", "host": "127.0.0.1", "resource_type": TOPIC_RESOURCE, "name": TOPIC},
         "list-denials": {},
         "scan_records": scan,
+    } | link_queries(groups)
+
+
+def link_queries(groups):
+    """The node has no link, so only the queries to a link's source and for the offsets of groups have their largest response."""
+    link, everything = {"name": "absent"}, {"included": [".*"]}
+    offsets = [[group, {TOPIC: {0: [0, ""]}}] for group in groups]
+    return dict.fromkeys(("CheckLink", "CompareLink", "DescribePromotedSide", "ReadMirrors"), link) | {
+        "CommitLinkOffsets": link | {"producer_id": 0, "producer_epoch": 0, "groups": offsets},
+        "DescribeLinks": {},
+        "PlanPromotion": link | {"topics": [], "groups": groups, "accepts_gap": False},
+        "ReadLinkOffsets": {"groups": groups},
+        "ReadMirrorBatches": {"topic": BLOBS, "partition": 2, "side": "mirror", "from": 0, "extent": "keys"},
+        "ReadRecoveryPoint": link | {"broker": 1, "revision": 0},
+        "SkipMirrorGap": link | {"topic": TOPIC, "partition": 0, "end": 0},
+        "StepRecoveryPoint": {"id": 0, "step": "release-commits"},
+        "TakeRecoveryPoint": link | {"topics": everything, "groups": everything, "is_atomic": True},
     }
 
 
