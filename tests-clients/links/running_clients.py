@@ -15,7 +15,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 
 from harness.broker import Kafka
-from harness.cache import HERE
+from harness.cache import HERE, runtime
 from kafka_nodes import CACHE
 from nodes import Cluster, Failed, expect, expect_equal, wait_until
 from records import PARTITIONS, Log, Record
@@ -38,7 +38,9 @@ def session_timeout_keys(cluster: Cluster) -> dict[str, int]:
 
 
 def java(class_path: str, main_class: str) -> list[str]:
-    return ["java", *Kafka.QUICK_JVM, f"-Dlog4j2.configurationFile={HERE / 'takeover/log4j2.properties'}", "-cp", class_path, main_class]
+    """The programs get no PATH, so they would otherwise find the system's Java, which may be older."""
+    program = runtime("java", "openjdk-25-jdk-headless")
+    return [program, *Kafka.QUICK_JVM, f"-Dlog4j2.configurationFile={HERE / 'takeover/log4j2.properties'}", "-cp", class_path, main_class]
 
 
 class RunningClients:
