@@ -25,7 +25,13 @@ def with_azure_readers(cache: Cache) -> Path:
     return cache.with_environment("table-readers-azure", DIRECTORY / "requirements.txt", DIRECTORY / "requirements-azure.txt")
 
 
+def with_java_for_spark(cache: Cache) -> Path:
+    """The Hadoop in this Spark calls `Subject.getSubject`, which fails since Java 23. Returns a JAVA_HOME."""
+    return with_conda_forge(cache, "java-21", "openjdk=21") / "lib/jvm"
+
+
 def with_spark(cache: Cache) -> Path:
+    with_java_for_spark(cache)
     cache.with_jars("iceberg")
     cache.with_jars("iceberg-aws")
     return cache.with_environment("table-spark", PYSPARK)

@@ -22,7 +22,7 @@ from tabled import HERE, Row  # isort: skip
 from api import CACHE
 from harness.broker import free_port
 from harness.cache import Cache
-from harness.tables import with_datafusion, with_spark, with_trino
+from harness.tables import with_datafusion, with_java_for_spark, with_spark, with_trino
 from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, wait_until
 from stores import ACCESS_KEY, REGION, SECRET_KEY, Store
 
@@ -138,7 +138,7 @@ def with_spark_sql(cluster: Cluster, store: Store | None, command: str) -> list[
     home.mkdir(exist_ok=True)
     (home / "spark-defaults.conf").write_text("".join(f"spark.{name} {value}\n" for name, value in settings.items()))
     variables = {"PATH": f"{python.parent}:{os.environ['PATH']}", "HOME": str(home), "SPARK_CONF_DIR": str(home), "SPARK_LOCAL_IP": "127.0.0.1",
-                 "LC_ALL": "C.UTF-8", "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
+                 "JAVA_HOME": str(with_java_for_spark(cache)), "LC_ALL": "C.UTF-8", "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
     command = command.replace(package[0], f"--driver-class-path {':'.join(map(str, jars))}")
     done = subprocess.run(["bash", "-c", f"exec {command}"], cwd=home, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                           timeout=4 * TIMEOUT_SECONDS, check=False)
