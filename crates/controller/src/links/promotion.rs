@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Topic;
+use metadata::links::rebootstrap_record;
 use planted_bugs::planted;
 use private_api::links::{
     GroupState, Link, LinkedTopic, Phase, Promotion, TopicState, TopicVersion, Truncation, TruncationPurpose,
@@ -68,6 +69,11 @@ fn open_topic(
         local_epoch.max(linked.source_epoch).checked_add(EPOCH_GAP).filter(|epoch| *epoch < i32::MAX - EPOCH_GAP);
     let epoch = epoch.ok_or_else(|| format!("The topic {} has no leader epochs left for a promotion.", topic.name))?;
     planted!(PromoteInNextEpoch => let epoch = local_epoch + 1);
+
+    // The demotion of this cluster may be so recent that it still sends clients away.
+    if draft.image().operations.rebootstrap_until_ms().is_some() {
+        draft.records.push(rebootstrap_record(None));
+    }
 
     let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover };
     let since_ms = if state == TopicState::Promoted { draft.state.wall_ms } else { linked.since_ms };

@@ -408,6 +408,17 @@ fn a_reversal_mirrors_what_the_other_cluster_has_promoted_and_stops_the_rest() {
 }
 
 #[test]
+fn a_cluster_that_is_promoted_again_stops_sending_clients_away() {
+    let mut world = demoted();
+    let topics = vec![repair_of(&world, "a", 0)];
+    accepted(run(&mut world, LinkChange::Reverse { source: source(), topics, groups: Vec::new() }));
+    assert!(world.state.image.operations.rebootstrap_until_ms().is_some());
+
+    accepted(run(&mut world, LinkChange::FailOver { keeps_latest: true }));
+    assert_eq!(world.state.image.operations.rebootstrap_until_ms(), None);
+}
+
+#[test]
 fn a_standby_copies_acls_also_after_the_promotion_of_a_topic_but_never_those_of_the_cluster() {
     const TOPIC: i8 = 2;
     const CLUSTER_RESOURCE: i8 = 4;
