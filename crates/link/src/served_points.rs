@@ -108,7 +108,7 @@ pub(crate) async fn take(
     if count > 0 {
         return Err(format!(
             "it hides {count} of the groups that have offsets in the link's topics; give the link Describe on them, or \
-             leave them out with --exclude-groups"
+             leave them out with --exclude-groups (`ottla group list` at the source has their names)"
         ));
     }
     Ok(reading)

@@ -34,7 +34,10 @@ pub(super) async fn start(session: &Session, dialog: &mut ChangeDialog<'_>) -> R
 
 pub(super) async fn stop(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
     let name = dialog.name;
-    links::stored(session, name).await?.ok_or_else(|| links::no_such_link(name))?;
+    let status = links::stored(session, name).await?.ok_or_else(|| links::no_such_link(name))?;
+    if status.link.phase == Phase::Mirroring {
+        return dialog.note(format!("The link {name} is in no drill."));
+    }
     dialog.preview(session, &LinkChange::StopDrill).await?;
 
     dialog.note("The records and offsets that clients have written in the drill are deleted, and not set aside.")?;

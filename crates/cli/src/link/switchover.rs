@@ -164,6 +164,9 @@ async fn check_source(standby: &Session, source: &Session, status: &LinkStatus) 
         )]);
     }
 
+    let names = status.topics.iter().map(|topic| topic.name.clone()).collect();
+    links::check_topics_visible(source, names).await.map_err(in_source)?;
+
     let found = check::check(source, name, None).await.map_err(in_source)?;
     let errors = check::errors(&found);
     if !errors.is_empty() {

@@ -4,7 +4,7 @@ use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
     COPIED_CONFIGS, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair, TopicState,
-    TruncationPurpose,
+    Truncation, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -177,7 +177,11 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
     draft.link_in(Phase::Mirroring, "repair a topic")?;
     for repair in repairs {
         let (topic, linked) = draft.topic(&repair.topic)?;
-        if !matches!(linked.state, TopicState::Stopped(_)) {
+
+        // A running mirror may lack a tombstone, which only a new copy brings.
+        let is_new_copy =
+            repair.truncations.values().all(|it| *it == Truncation::To(0)) && !repair.truncations.is_empty();
+        if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy && linked.state.is_fetched()) {
             return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
         }
         mirror_again(draft, &topic, linked, repair)?;

@@ -113,6 +113,11 @@ impl SourceSync {
                 Some((_, linked)) if is_replaced(linked.source_id.as_ref(), found.id.as_ref()) => {
                     updates.push((name, stop_replaced(name, linked)));
                 }
+                // A restore can bring back the state of before a change of sides.
+                Some(_) if found.role == SourceRole::Mirror => {
+                    let text = "it is a mirror at the source too, so nobody can write to it; run `ottla link failover` in one cluster";
+                    omitted.insert(name.clone(), text.to_owned());
+                }
                 _ if omitted.contains_key(name) => {}
                 Some((topic, linked)) => {
                     let has_grown = found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);

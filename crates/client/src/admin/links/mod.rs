@@ -11,7 +11,9 @@ pub mod registry_claim;
 pub mod repair;
 pub mod reversal;
 mod status;
+mod topic_access;
 pub mod truncation_plan;
 pub mod verification;
 
+pub use self::topic_access::check_topics_visible;
 pub use status::{describe, find, find_with_promotion_offsets, no_such_link, stored};

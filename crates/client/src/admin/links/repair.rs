@@ -22,18 +22,22 @@ pub async fn plan(
     let link = &status.name;
     let topic = status.topics.iter().find(|topic| topic.name == name);
     let topic = topic.ok_or_else(|| Error::not_found(format!("the link {link} has no topic {name}")))?;
-    let TopicState::Stopped(reason) = &topic.linked.state else {
-        let state = topic.linked.state.name();
-        return Err(Error::new(format!(
-            "the topic {name} has not stopped, so there is nothing to repair: it is `{state}`"
-        )));
+    let needs_new_copy = match &topic.linked.state {
+        TopicState::Stopped(reason) => reason.needs_new_copy,
+        state if copies_again && state.is_fetched() => true,
+        state => {
+            let text =
+                format!("the topic {name} has not stopped, so there is nothing to repair: it is `{}`", state.name());
+            return Err(Error::new(text));
+        }
     };
 
+    super::check_topics_visible(session, vec![name.to_owned()]).await?;
     session.topics(&[name.to_owned()]).await?;
     let first = MirrorReader::new(session, name, 0).read_offsets(Side::Source).await?;
     let has_other_id =
         topic.linked.source_id.as_ref().zip(first.topic_id.as_ref()).is_some_and(|(old, new)| old != new);
-    let copies_again = copies_again || reason.needs_new_copy || has_other_id;
+    let copies_again = copies_again || needs_new_copy || has_other_id;
 
     let (mut truncations, mut set_aside, mut warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
     let mut keeps_records = false;

@@ -27,7 +27,9 @@ pub enum Demotion {
 
 /// Has a broker read the other cluster, and fails unless that is promoted.
 pub async fn describe_promoted_side(session: &Session, name: &str) -> Result<PromotedSide, Error> {
-    ask_any(session, &DescribePromotedSide { name: name.to_owned() }).await
+    let side = ask_any(session, &DescribePromotedSide { name: name.to_owned() }).await?;
+    super::check_topics_visible(session, side.topics.iter().map(|topic| topic.name.clone()).collect()).await?;
+    Ok(side)
 }
 
 /// `local` is this cluster's link. The transactions that a demotion aborts are awaited, since their markers take offsets.

@@ -71,6 +71,8 @@ pub async fn verify(
 
     let topics = status.topics.iter().filter(|topic| names.is_empty() || names.contains(&topic.name));
     let targets: Vec<Target<'_>> = topics.flat_map(|topic| found.select_partitions(link, topic)).collect();
+    let verified = targets.iter().filter(|target| target.index == 0).map(|target| target.topic.name.clone());
+    super::check_topics_visible(session, verified.collect()).await?;
     session.metadata(Topics::All).await?;
     let read = |first: usize| -> BoxedFuture<'_, _> {
         Box::pin(compare_all(session, targets.iter().skip(first).step_by(READERS).collect(), is_deep))
@@ -229,7 +231,8 @@ impl Verification {
                 let count = compared.different_count;
                 self.differences.extend(compared.example_offset.map(|offset| {
                     format!(
-                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}."
+                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. \
+                         `ottla link repair --copy-again` copies the topic again."
                     )
                 }));
             }

@@ -1,5 +1,7 @@
 //! Tests what a link does with a source that is wrong or has changed: it waits or stops, health names the cause and the
 //! command, and no record is deleted.
+use std::path::Path;
+
 use env::sim::disk::Disk;
 use serde_json::json;
 
@@ -155,6 +157,47 @@ fn a_topic_that_only_the_former_source_has_is_kept_and_does_not_block_the_failba
 }
 
 #[test]
+fn an_operator_who_may_not_describe_the_topics_is_refused_before_anything_changes() {
+    with_sites(1, &SASL, async |east, west| {
+        fill(&east).await;
+        west.create_link().await;
+        east.ok("acl add --allow User:link --operation alter,describe --cluster").await;
+        let login =
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=right-sesame";
+        for cluster in [&east, &west] {
+            env::disk::replace_file(&*cluster.env.disk, Path::new("/operator"), login.as_bytes()).unwrap();
+        }
+
+        let secured = format!("{}:9094", east.hosts[&1].ip());
+        let switchover =
+            format!("link switchover dr --source-bootstrap-server {secured} --source-command-config /operator");
+        let refused = west.run(&switchover).await;
+        assert!(refused.code != 0 && refused.err.contains("need Describe on the link's topics"), "{}", refused.err);
+        assert_eq!(east.json("link status").await, json!([]));
+
+        east.ok("acl add --allow User:link --operation describe --topic *").await;
+        west.expect(&switchover, 0, "the switchover is done").await;
+        assert_mirrored(&west, &east, "orders").await;
+    });
+}
+
+#[test]
+fn two_clusters_that_mirror_each_other_after_a_restore_say_so() {
+    with_sites(1, &[], async |east, west| {
+        fill(&east).await;
+        west.create_link().await;
+        let backup = back_up(&west).await;
+        west.catch_up().await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+
+        restore(&west, backup).await;
+        for cluster in [&east, &west] {
+            cluster.until_finding("link-incomplete", &["orders", "a mirror at the source too"]).await;
+        }
+    });
+}
+
+#[test]
 fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
     with_sites(1, &[], async |source, standby| {
         fill(&source).await;
@@ -195,6 +238,8 @@ fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
         source.ok("group seek readers --to 1 --topic orders").await;
         standby.create_link().await;
         standby.expect("link repair dr orders", 1, "has not stopped").await;
+        standby.ok("link repair dr orders --copy-again").await;
+        assert_mirrored(&source, &standby, "orders").await;
 
         source.ok("topic delete orders").await;
         fill(&source).await;
