@@ -7,8 +7,6 @@ planted_bugs::declare! {
     FollowLogStartAtOnce,
     /// The last stable offset of a mirror may reach the high watermark of the recovery point.
     LimitByHighWatermark,
-    /// A source reads the ends of its partitions before the offsets of its groups.
-    ReadEndsBeforeOffsets,
     /// A mirror continues without comparing its last batch with the source's.
     SkipContinuityCheck,
     /// Transactions go on committing while a source takes a recovery point.

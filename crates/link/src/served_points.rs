@@ -80,7 +80,6 @@ pub(crate) async fn take(
     let timeout = if query.is_atomic { HOLD_MAX } else { STEP_TIMEOUT };
 
     let steps = [PointStep::HoldCommits(query.clone()), PointStep::ReadOffsets, PointStep::ReadEnds];
-    planted!(ReadEndsBeforeOffsets => let steps = [0, 2, 1].map(|at: usize| steps[at].clone()));
     let mut outcome = Ok(());
     for step in steps {
         if outcome.is_ok() {

@@ -7,7 +7,7 @@ use private_api::tier::Keep;
 
 use super::Mirrors;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Only a log that has caught up with its source, and is known to continue it, is preferred to the bucket. The records
 /// that only the bucket had stay there for the delete delay.
