@@ -20,6 +20,7 @@ use crate::context::{Context, check_code};
 use crate::mirrors::mark_of;
 use crate::source::offsets::{self, Bound, SourcePosition};
 use crate::source::{REQUEST_TIMEOUT, Source, id_text};
+use crate::task::concurrently;
 
 const READ_BYTES_MAX: usize = 1 << 20;
 /// A response ends with the batch that exceeds this many keys.
@@ -122,14 +123,13 @@ async fn read_source(
     let connection = client.broker(partition.leader, Purpose::Fetch).await.map_err(failed)?;
     let position = SourcePosition { topic: &query.topic, index: query.partition, leader_epoch: partition.leader_epoch };
 
-    let bounds = [
-        (Bound::LastStableOffset, &mut result.last_stable_offset),
-        (Bound::HighWatermark, &mut result.high_watermark),
-        (Bound::LogStart, &mut result.log_start),
-    ];
-    for (bound, offset) in bounds {
-        let listed = offsets::list(&connection, &[position], bound).await.map_err(failed)?;
-        *offset = listed[0].map_err(|code| describe_error(&subject, code, None))?;
+    // The requests share a round trip, and the source responds in their order.
+    let positions = [position];
+    let bounds = [Bound::LastStableOffset, Bound::HighWatermark, Bound::LogStart];
+    let listed = concurrently(bounds.map(|bound| offsets::list(&connection, &positions, bound))).await;
+    let found = [&mut result.last_stable_offset, &mut result.high_watermark, &mut result.log_start];
+    for (offset, listed) in found.into_iter().zip(listed) {
+        *offset = listed.map_err(failed)?[0].map_err(|code| describe_error(&subject, code, None))?;
     }
 
     let end = if query.extent == Extent::Keys { result.last_stable_offset } else { result.high_watermark };
