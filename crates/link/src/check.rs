@@ -347,6 +347,7 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
         Ok(PromotedTopic {
             name: name.clone(),
             id: topic.id.clone(),
+            leader_epoch: topic.partitions.iter().flatten().map(|it| it.leader_epoch).max().unwrap_or(0),
             promoted_ms,
             is_limited: *name != context.config.registry_topic,
             partitions: promotion_offsets(topic)

@@ -199,6 +199,7 @@ pub(super) fn mirror_again(
         copy_id: draft.version(),
         since_ms: repair.since_ms,
         source_id: repair.source_id.clone(),
+        source_epoch: repair.source_epoch.max(linked.source_epoch),
         is_limited: repair.is_limited,
         promotion: None,
         ..linked

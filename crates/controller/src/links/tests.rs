@@ -126,7 +126,14 @@ fn stop(world: &mut TestController, topic: &str) {
 
 fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
     let truncations = BTreeMap::from([(index, Truncation::To(5))]);
-    TopicRepair { topic: seen(world, topic), truncations, source_id: None, since_ms: 1, is_limited: true }
+    TopicRepair {
+        topic: seen(world, topic),
+        truncations,
+        source_id: None,
+        source_epoch: SOURCE_EPOCH,
+        since_ms: 1,
+        is_limited: true,
+    }
 }
 
 fn delete_topic(world: &mut TestController, topic: &str) -> i16 {
@@ -408,7 +415,7 @@ fn a_reversal_mirrors_what_the_other_cluster_has_promoted_and_stops_the_rest() {
 }
 
 #[test]
-fn a_cluster_that_is_promoted_again_stops_sending_clients_away() {
+fn a_failover_right_after_a_reversal_passes_the_other_cluster_s_epochs_and_keeps_its_clients() {
     let mut world = demoted();
     let topics = vec![repair_of(&world, "a", 0)];
     accepted(run(&mut world, LinkChange::Reverse { source: source(), topics, groups: Vec::new() }));
@@ -416,6 +423,7 @@ fn a_cluster_that_is_promoted_again_stops_sending_clients_away() {
 
     accepted(run(&mut world, LinkChange::FailOver { keeps_latest: true }));
     assert_eq!(world.state.image.operations.rebootstrap_until_ms(), None);
+    assert!(linked(&world, "a").promotion.unwrap().epoch > SOURCE_EPOCH + 60_000);
 }
 
 #[test]

@@ -66,6 +66,8 @@ pub struct TopicRepair {
     pub topic: TopicVersion,
     pub truncations: BTreeMap<i32, Truncation>,
     pub source_id: Option<String>,
+    /// The highest leader epoch at the source, as far as the sender knows it.
+    pub source_epoch: i32,
     /// The new value of [`super::LinkedTopic::since_ms`].
     pub since_ms: i64,
     pub is_limited: bool,

@@ -121,6 +121,8 @@ pub struct PromotedSide {
 pub struct PromotedTopic {
     pub name: String,
     pub id: Option<String>,
+    /// The highest of its partitions.
+    pub leader_epoch: i32,
     pub promoted_ms: i64,
     pub is_limited: bool,
     /// The log start offset and the promotion offset of each partition. The second is a guess unless it is the larger.

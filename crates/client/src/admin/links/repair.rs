@@ -64,6 +64,7 @@ pub async fn plan(
         topic: TopicVersion { name: name.to_owned(), version: topic.linked.version },
         truncations,
         source_id: first.topic_id,
+        source_epoch: topic.linked.source_epoch,
         since_ms: if keeps_records { topic.linked.since_ms } else { session.env.clock.wall_ms() },
         is_limited: first.is_limited,
     };

@@ -78,6 +78,7 @@ pub async fn plan(
             topic: TopicVersion { name: topic.name.clone(), version },
             truncations,
             source_id: other.id.clone(),
+            source_epoch: other.leader_epoch,
             since_ms: other.promoted_ms,
             is_limited: other.is_limited,
         });
