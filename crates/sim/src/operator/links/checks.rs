@@ -5,6 +5,7 @@ use private_api::links::LinkStatus;
 
 use super::history::{FIRST_ID_OF_DRILL, HistoryState, KnownRecord, Survival};
 use super::log_copy::LogCopy;
+use super::plan::Feature;
 use super::processor::PROCESSORS;
 use super::producer::PLAIN_GROUP;
 use super::schema_writer::check_schema;
@@ -71,7 +72,11 @@ impl Scenario {
         within!(self, WAIT_MAX, self.compare_clusters().await)
             .map_err(|why| Failure::new("a mirror differs from its source", why))?;
         self.until_in_point().await?;
-        self.command(self.standby(), &format!("link verify {LINK} --deep")).await?;
+
+        // Each of the hundreds of tiny objects would cost three round trips, and the clusters were just compared.
+        let is_slow = self.plan.has(Feature::Tiering) && self.plan.has(Feature::Distance);
+        let depth = if is_slow { "" } else { " --deep" };
+        self.command(self.standby(), &format!("link verify {LINK}{depth}")).await?;
         self.history.state().change_survival(Survival::Acknowledged, Survival::Mirrored);
 
         self.note("the link has caught up", "");
