@@ -30,6 +30,8 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(info, out);
     encoder.write_all(bytes).expect("a vector takes every write");
+    // Without this, a frame of one block would get a content size, which Kafka does not write.
+    encoder.flush().expect("a vector takes every write");
     encoder.finish().expect("a vector takes every write");
 }
 
