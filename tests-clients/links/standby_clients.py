@@ -6,8 +6,8 @@ from pathlib import Path
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations", "takeover")]
 
 from guide import Step
-from nodes import Cluster, run
-from records import end_offsets, read_log
+from nodes import Cluster, run, wait_until
+from records import committed_offsets, end_offsets, read_log
 from running_clients import TOPIC, RunningClients
 from standby_pair import ASSIGNMENT, StandbyPair
 
@@ -24,6 +24,9 @@ class Scenario:
         self.clients.wait_for_progress()
 
     def fail_over(self) -> None:
+        # A group that has never committed starts over, which is no fault of the link.
+        groups = [name for name in self.clients.consumers if not name.endswith("-assigned")]
+        wait_until(lambda: all(min(committed_offsets(self.west, group, TOPIC)) > 0 for group in groups), "west has offsets of all groups")
         self.pair.lose_east(self.clients.wait_for_progress)
         copied = end_offsets(self.west, TOPIC)
         # None of these clients has to restart.
