@@ -52,6 +52,14 @@ pub(crate) async fn read(source: &Source, query: &ReadMirrorBatches) -> Result<M
     env::run_blocking(&*context.broker.env.spawn, "link-verify", move || summarize(read, extent, result)).await?
 }
 
+/// Reads the batch at a committed offset of a mirror, also from its bucket.
+pub(crate) async fn read_mirror_batch(context: &Context, name: &record::TopicPartition, at: Offset) -> Option<Bytes> {
+    let (topic, partition) = (name.topic.to_string(), name.partition);
+    let query = ReadMirrorBatches { topic, partition, side: Side::Mirror, from: at.0, extent: Extent::OneBatch };
+    let (_, read) = read_mirror(context, &query).await.ok()?;
+    read.parts.into_iter().next()
+}
+
 fn bytes_max(extent: Extent) -> usize {
     if extent == Extent::OneBatch { 1 } else { READ_BYTES_MAX }
 }

@@ -18,6 +18,7 @@ use record::{BatchError, BatchMut, BatchView, Batches, Offset, Timestamp};
 use replication::partition::AppendError;
 
 use super::mirror::Mirror;
+use crate::batch_reads;
 use crate::context::Context;
 
 /// A mirror waits while its followers lack more than this.
@@ -74,14 +75,22 @@ impl Cursor {
         }
         planted!(SkipContinuityCheck => return Ok(cursor));
 
-        if ends.local_start < ends.log_end {
+        let unreadable = || Setback::Wait("its last batch cannot be read".to_owned());
+        let batches = if ends.local_start < ends.log_end {
             let chunk = log.read_chunk(ends.log_end - 1..ends.log_end).await.ok().and_then(Result::ok);
-            let chunk = chunk.ok_or_else(|| Setback::Wait("its last batch cannot be read".to_owned()))?;
-            let last = Batches::new(&chunk.batches).map_while(Result::ok).last().map(|batch| mark_of(&batch));
-            // An empty batch may be the mirror's own, for a gap.
-            if let Some(last) = last.filter(|last| last.record_count > 0 && last.next_offset == ends.log_end.0) {
-                cursor.position = Position::Comparing(last);
-            }
+            chunk.ok_or_else(unreadable)?.batches
+        } else if ends.log_start < ends.log_end {
+            // An election may have given the log the bucket's end, and with it records that a reversal had truncated.
+            let read = batch_reads::read_mirror_batch(context, cursor.mirror.replica.name(), ends.log_end - 1);
+            Box::pin(read).await.ok_or_else(unreadable)?
+        } else {
+            Bytes::new()
+        };
+
+        // An empty batch may be the mirror's own, for a gap.
+        let last = Batches::new(&batches).map_while(Result::ok).last().map(|batch| mark_of(&batch));
+        if let Some(last) = last.filter(|last| last.record_count > 0 && last.next_offset == ends.log_end.0) {
+            cursor.position = Position::Comparing(last);
         }
         Ok(cursor)
     }
