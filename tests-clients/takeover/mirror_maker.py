@@ -1,5 +1,7 @@
 """MirrorMaker 2 copies a cluster of Apache Kafka to a separate one of Ottla, with `mirror-maker.properties`."""
 
+import os
+import re
 import subprocess
 from contextlib import closing
 from pathlib import Path
@@ -16,18 +18,30 @@ from nodes import TIMEOUT_SECONDS
 TOPIC, PARTITIONS = "letters", range(2)
 RETENTION_MS = "86400000"
 COPY_SECONDS_MAX = 300
+# Otherwise the JVM warns of the library with which MirrorMaker looks for plugins.
+ALLOW_UNSAFE = "--sun-misc-unsafe-memory-access=allow"
+# A MirrorCheckpointTask that stops, as it does for each new group, closes its admin clients while its scheduler may still use them.
+STOPPED_TASK = re.compile(r"\.MirrorCheckpointTask\)\n.*Cannot accept new calls when AdminClient is closing")
 
 
 def start_mirror_maker(kafka, ottla):
     text = Path(__file__).with_name("mirror-maker.properties").read_text()
     file = kafka.home / "mirror-maker.properties"
     file.write_text(text.replace("kafka-1:9092", kafka.bootstrap()).replace("ottla-1:9092", ottla.bootstrap()))
-    command = [kafka.java[0], *Kafka.QUICK_JVM, f"-Dlog4j2.configurationFile={HERE / 'java/log4j2.properties'}",
+    command = [kafka.java[0], *Kafka.QUICK_JVM, ALLOW_UNSAFE, f"-Dlog4j2.configurationFile={HERE / 'java/log4j2.properties'}",
                "-cp", f"{CACHE.with_jars('mirror')}/*", "org.apache.kafka.connect.mirror.MirrorMaker", file]
+    # The JVM would print a notice of this variable, whose options the command has already.
+    variables = {name: value for name, value in os.environ.items() if name != "JAVA_TOOL_OPTIONS"}
     with open(kafka.home / "mirror-maker.log", "wb") as log:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=variables)
     kafka.defer(lambda: (process.kill(), process.wait()), before_kill=True)
     return process
+
+
+def errors_of_mirror_maker(kafka):
+    """Returns the entries of its log with their stack traces, except those that it causes itself with any target."""
+    entries = re.split(r"^(?=\d\d:\d\d:\d\d,)", (kafka.home / "mirror-maker.log").read_text(), flags=re.MULTILINE)
+    return "".join(entry for entry in entries if not STOPPED_TASK.search(entry))
 
 
 def write_aborted(cluster):
@@ -106,7 +120,7 @@ def topics_keep_their_names_and_groups_go_on_where_they_stopped(kafka):
     print(f"# the group that had read 100 records of each partition goes on at {behind}")
     new = write(ottla, 10)
     expect_equal(read_as(ottla, "current", 20), new, "what the group reads after its move to Ottla")
-    expect_equal((kafka.home / "mirror-maker.log").read_text()[:1000], "", "the errors of MirrorMaker")
+    expect_equal(errors_of_mirror_maker(kafka)[:1000], "", "the errors of MirrorMaker")
 
 
 if __name__ == "__main__":
