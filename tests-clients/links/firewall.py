@@ -26,6 +26,10 @@ class Firewall:
         for forwarder in self.forwarders:
             forwarder.open()
 
+    def drop(self) -> None:
+        for forwarder in self.forwarders:
+            forwarder.drop()
+
     def close(self) -> None:
         for forwarder in self.forwarders:
             forwarder.close()

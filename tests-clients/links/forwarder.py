@@ -24,8 +24,13 @@ class Forwarder:
         cluster.defer(self.close)
 
     def open(self) -> None:
+        self.is_dropping = False
         self.server = socket.create_server(host_and_port(self.address))
         threading.Thread(target=self.accept, args=(self.server,), daemon=True).start()
+
+    def drop(self) -> None:
+        """Discards all data in both directions, and ends no connection. Only `close` may follow."""
+        self.is_dropping = True
 
     def close(self) -> None:
         """Ends the open connections, and refuses new ones."""
@@ -48,18 +53,18 @@ class Forwarder:
                 if not self.server:
                     return
                 self.connections |= {client, broker}
-            responses = threading.Thread(target=copy, args=(broker, client), daemon=True)
+            responses = threading.Thread(target=self.copy, args=(broker, client), daemon=True)
             responses.start()
-            copy(client, broker)
+            self.copy(client, broker)
             responses.join()
             with self.lock:
                 self.connections -= {client, broker}
 
-
-def copy(source: socket.socket, sink: socket.socket) -> None:
-    with suppress(OSError):
-        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while data := source.recv(65536):
-            sink.sendall(data)
-    with suppress(OSError):
-        sink.shutdown(socket.SHUT_RDWR)
+    def copy(self, source: socket.socket, sink: socket.socket) -> None:
+        with suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(65536):
+                if not self.is_dropping:
+                    sink.sendall(data)
+        with suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)

@@ -7,7 +7,9 @@
 | `orders` | the records of the application that moves first. Its oldest ones are deleted |
 """
 
+import re
 import sys
+import time
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations", "takeover")]
@@ -127,12 +129,18 @@ class Migration:
         self.wait_until_mirrored()
 
     def move_all_clients(self) -> None:
+        def reject(step: Step) -> None:
+            [seconds] = re.findall(r"Wait (\d+) s", step.text)
+            time.sleep(int(seconds))
+            self.source.firewall.close()
+
         dormant = end_offsets(self.kafka, "letters")
         commit_offsets(self.kafka, "dormant", "letters", dormant)
         self.guide.follow("Move all clients", {
             "Stop the transactional producers": lambda _: self.transactions.stop(),
             "Point the bootstrap name at Ottla": lambda _: setattr(self.name, "target", self.ottla[1].address),
-            "Close Kafka to the clients": lambda _: self.source.firewall.close(),
+            "a firewall that drops": lambda _: self.source.firewall.drop(),
+            "make the firewall reject": reject,
             "Start the transactional producers": lambda _: self.transactions.start(),
         })
         self.wait_for_progress()
