@@ -25,6 +25,9 @@ def connection(name: str) -> dict[str, object]:
 def report(kind: str, name: str, error: KafkaError | None, record: Message) -> None:
     if error:
         say("error", name, error)
+    elif record.offset() is None:
+        # librdkafka does not retry a batch whose successor is acknowledged, and so never learns its offsets.
+        say("acknowledged", name, record.partition(), record.value().decode())
     else:
         say(kind, name, record.partition(), record.offset(), record.value().decode())
 

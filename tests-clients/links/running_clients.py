@@ -4,8 +4,8 @@ Each library has a program, whose arguments name its clients of the topic `lette
 idempotent `producer`, a consumer with `assigned` partitions, or the member of a group with the protocol `classic` or `consumer`. Only the
 session timeout, the isolation level, the compression, the offset reset and franz-go's rebootstrap differ from the library's defaults.
 
-A line of input stops the producer. The lines of output are `wrote NAME PARTITION OFFSET VALUE`, the same with `read`, `ended NAME`
-and `error NAME TEXT`.
+A line of input stops the producer. The lines of output are `wrote NAME PARTITION OFFSET VALUE`, the same with `read`,
+`acknowledged NAME PARTITION VALUE` for a record whose offset the producer does not know, `ended NAME` and `error NAME TEXT`.
 """
 
 import subprocess
@@ -49,6 +49,7 @@ class RunningClients:
         self.lock = threading.Lock()
         # What each client has written or read, by its name and the partition.
         self.records: dict[tuple[str, int], list[Record]] = defaultdict(list)
+        self.values_without_offset: dict[tuple[str, int], set[str]] = defaultdict(set)
         self.names: list[str] = []
         self.errors: list[str] = []
         self.ended: set[str] = set()
@@ -84,6 +85,8 @@ class RunningClients:
             with self.lock:
                 if kind in ("wrote", "read"):
                     self.records[name, int(words[0])].append(Record(int(words[1]), None, words[2]))
+                elif kind == "acknowledged":
+                    self.values_without_offset[name, int(words[0])].add(words[1])
                 elif kind == "ended":
                     self.ended.add(name)
                 else:
@@ -147,7 +150,10 @@ class RunningClients:
         for partition in range(PARTITIONS):
             for name in self.producers:
                 own = [record for record in log[partition] if record.value.startswith(f"{name}:")]
-                expect_same_records(self.records[name, partition], own, f"what {name} has written to partition {partition}")
+                without_offset = self.values_without_offset[name, partition]
+                expect_equal(without_offset - {record.value for record in own}, set(), f"the lost records of {name} in partition {partition}")
+                with_offset = [record for record in own if record.value not in without_offset]
+                expect_same_records(self.records[name, partition], with_offset, f"what {name} has written to partition {partition}")
                 numbers = [int(record.value.partition(":")[2]) for record in own]
                 expect_equal(numbers, sorted(set(numbers)), f"the order of {name}'s records")
 
