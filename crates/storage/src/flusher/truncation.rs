@@ -157,7 +157,12 @@ impl Flusher {
         }
 
         let (producers, files, tail) = match self.find_producers(&log, &left) {
-            Ok(replay) => replay,
+            Ok(Some(replay)) => replay,
+            Ok(None) => {
+                log.open_gate(&mut log.state());
+                resolve(sender, Err(TruncateError::ResetRequired));
+                return Ok(());
+            }
             Err(error) => return refuse(sender, error),
         };
         let outcome = TruncationOutcome::Truncation { left, producers };
@@ -176,13 +181,14 @@ impl Flusher {
         resolve(sender, Err(TruncateError::Paused));
     }
 
-    /// Returns the latest known producer state before the truncation offset, and the data to replay on top of it.
-    fn find_producers(&self, log: &Arc<Log>, left: &SegmentSummary) -> Result<ProducerReplay, FlushError> {
+    /// Returns the latest known producer state before the truncation offset, and the data to replay on top of it. It
+    /// returns `None` if the local records cannot show which transactions are open there.
+    fn find_producers(&self, log: &Arc<Log>, left: &SegmentSummary) -> Result<Option<ProducerReplay>, FlushError> {
         let end = left.end_offset;
         let (known, first, epochs) = {
             let state = log.state();
             if state.producers.is_empty() {
-                return Ok((ProducerState::new(end), VecDeque::new(), Vec::new()));
+                return Ok(Some((ProducerState::new(end), VecDeque::new(), Vec::new())));
             }
             let first = state.files().segments[0].base_offset();
             (state.known_producers_at(end).filter(|known| known.end() >= first), first, state.epochs.clone())
@@ -191,6 +197,9 @@ impl Flusher {
         let disk = &*self.shared.env.disk;
         let newer = producer_snapshots::newest(disk, &log.directory(), log.log_id(), &epochs, (from, end));
         let newer = newer.map_err(|error| io_error("a log's directory cannot be read", &error))?;
+        if newer.is_none() && known.is_none() && log.may_reopen_remote_transaction(end) {
+            return Ok(None);
+        }
         let producers = newer.or(known).unwrap_or_else(|| ProducerState::new(first));
         let producers = producers_after_hole(log, producers.end()).unwrap_or(producers);
         let from = producers.end();
@@ -227,9 +236,9 @@ impl Flusher {
 
         // The search for the first batch steps over damage, which the replay would then not meet.
         if has_damage {
-            return Ok((log.state().producers.rewound_to(end), VecDeque::new(), Vec::new()));
+            return Ok(Some((log.state().producers.rewound_to(end), VecDeque::new(), Vec::new())));
         }
-        Ok((producers, files, tail))
+        Ok(Some((producers, files, tail)))
     }
 
     /// Advances one of the truncations that are being prepared by one step.

@@ -183,6 +183,11 @@ impl LogState {
         self.link_rules().waits_for_point.then(|| self.recovery_point.max(Offset::ZERO))
     }
 
+    /// Whether a link has ordered a truncation at this offset, and it lies at or above the recovery point.
+    pub(super) fn is_truncating_above_point(&self, offset: Offset) -> bool {
+        self.link_rules().is_truncating && self.provisional_from().is_some_and(|point| point <= offset)
+    }
+
     /// A drill holds all records. Its own count for `retention.bytes`, and would push out the mirrored ones.
     pub(crate) fn held_for_link(&self) -> Option<Offset> {
         let is_drill = self.link_rules().promotion.is_some();

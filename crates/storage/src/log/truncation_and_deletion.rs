@@ -28,7 +28,8 @@ pub enum TruncateError {
     Deleted,
     Offline,
     /// The offset is below the local log start, or compaction may have removed older values in favour of the records
-    /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
+    /// that would be truncated, or they may end a transaction that began in the bucket. Nothing was truncated; the log
+    /// must be emptied with [`Log::reset_to`] instead.
     ResetRequired,
     /// Another truncation is in progress, a copy in another log directory is about to replace the log, or the disk has
     /// no space for the backup.
@@ -122,10 +123,8 @@ impl Log {
         if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
             return true;
         }
-        // No replica's cleaner has passed the recovery point of a link, and a link truncates only above that.
-        let waits_for_point =
-            state.link_rules().is_truncating && state.provisional_from().is_some_and(|it| it <= offset);
-        if waits_for_point && !state.compaction.is_replacing() {
+        // No replica's cleaner has passed the recovery point of a link.
+        if state.is_truncating_above_point(offset) && !state.compaction.is_replacing() {
             return false;
         }
         // It is unknown how far the offset map of an unfinished compaction, or of one on the leader, reached. But only
@@ -134,6 +133,17 @@ impl Log {
         let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
         is_compacted
             && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())
+    }
+
+    /// Whether a truncation may remove the commit marker of a transaction that began below the local start. The producer
+    /// state has forgotten a stable commit, so an abort in its place would miss the records in the bucket.
+    pub(crate) fn may_reopen_remote_transaction(&self, offset: Offset) -> bool {
+        let state = self.state();
+        let ends = state.ends().public();
+        ends.tiered_start < ends.log_start
+            && offset < self.high_watermark_learned()
+            && !state.is_truncating_above_point(offset)
+            && state.producers.producers().any(|(_, producer)| producer.coordinator_epoch >= 0)
     }
 
     /// Empties the log and restarts it at `start` (Kafka's `truncateFullyAndStartAt`), which also becomes its high
