@@ -315,6 +315,7 @@ pub const LONG: &[Part] = &[
         FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug CommitPointBeforeMirrors"),
         FindBug("links --count 20 --transitions 1 --only failover --features purging --calm --shape plain --bug FollowLogStartAtOnce"),
         FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepCommitsBeyondRecoveryPoint"),
+        FindBug("links --count 20 --transitions 1 --only failover --features tiering --calm --shape plain --bug KeepLostTailInBucket"),
         FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepMirroredSequences"),
         FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug KeepMirroredTransactionsOpen"),
         FindBug("links --count 100 --transitions 1 --only failover --features --calm --shape plain --bug LimitByHighWatermark"),

@@ -2,7 +2,7 @@
 //! the topic loses records. The controller never reads the topic: whoever claims it has checked its records.
 
 use metadata::schema_registry::{
-    CONTEXT_BYTES_MAX, CONTEXTS_MAX, floor_record, mark_record, owner_record, released_record,
+    CONTEXT_BYTES_MAX, CONTEXTS_MAX, RECOVERY_ID_GAP, floor_record, mark_record, owner_record, released_record,
 };
 use metadata::{Resource, Topic};
 use private_api::admin_messages::{Preview, RegistryOperation, Response, SchemaIdMarks};
@@ -35,12 +35,11 @@ pub fn decide(state: &ControllerState, operation: &RegistryOperation) -> Decisio
         // The draft would drop the records, and an id would be granted without being stored.
         _ if state.image.is_takeover_open() => Err(refused(release_gate::OPERATIONS_ARE_HELD.to_owned())),
         RegistryOperation::Claim { topic, marks } => match state.image.topics.by_name(topic) {
-            Some(topic) => claim(state, &mut draft, topic).and_then(|()| raise_marks(&mut draft, marks)),
+            Some(topic) => claim(state, &mut draft, topic, marks),
             None => Err(refused(format!("The topic '{topic:.249}' does not exist."))),
         },
-        RegistryOperation::ClaimEmpty { topic_id, leader_epoch } => {
-            find_empty(state, topic_id, *leader_epoch).and_then(|topic| claim(state, &mut draft, topic))
-        }
+        RegistryOperation::ClaimEmpty { topic_id, leader_epoch } => find_empty(state, topic_id, *leader_epoch)
+            .and_then(|topic| claim(state, &mut draft, topic, &SchemaIdMarks::new())),
         RegistryOperation::RaiseFloor { id } => raise_floor(state, &mut draft, *id),
         RegistryOperation::RaiseMarks { topic_id, marks } => {
             check_owner(state, topic_id).and_then(|()| raise_marks(&mut draft, marks))
@@ -97,10 +96,15 @@ fn find_empty<'a>(state: &'a ControllerState, topic_id: &str, leader_epoch: i32)
 }
 
 /// Replaces the draft with one that makes the topic the owner.
-fn claim(state: &ControllerState, draft: &mut ImageDraft, topic: &Topic) -> Result<(), Response> {
+fn claim(
+    state: &ControllerState,
+    draft: &mut ImageDraft,
+    topic: &Topic,
+    marks: &SchemaIdMarks,
+) -> Result<(), Response> {
     let (name, mut reasons) = (&topic.name, Vec::new());
     match state.image.registry_topic() {
-        Some(owner) if owner.id == topic.id => return Ok(()),
+        Some(owner) if owner.id == topic.id => return raise_marks(draft, marks),
         Some(owner) => reasons.push(format!(
             "The schema registry already owns the topic '{}'. Run `ottla schema release` first.",
             owner.name
@@ -137,7 +141,15 @@ fn claim(state: &ControllerState, draft: &mut ImageDraft, topic: &Topic) -> Resu
     if state.image.operations.registry_released().is_some() {
         draft.push(released_record(None));
     }
-    Ok(())
+
+    // The source of a link may have given out ids that were lost in the failover. Mirrored records can have them.
+    let promotion = state.image.operations.linked_topic(topic.id).and_then(|linked| linked.promotion);
+    if promotion.is_some_and(|promotion| promotion.is_failover) {
+        let stored = &state.image.operations;
+        let known = stored.schema_id_marks().map(|(_, id)| id).chain(marks.values().copied());
+        raise_floor(state, draft, known.fold(stored.schema_id_floor(), i32::max).saturating_add(RECOVERY_ID_GAP))?;
+    }
+    raise_marks(draft, marks)
 }
 
 /// Sets configs as a client would, since a change of durability or of the min ISR needs further records.

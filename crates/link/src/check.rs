@@ -97,7 +97,7 @@ impl Check {
         let probe = TakeRecoveryPoint { name: self.source.name.clone(), ..TakeRecoveryPoint::default() };
         let failure = match self.source.ask(&probe).await? {
             Ok(reading) => {
-                return Ok(SourceCluster { id, is_atomic: true, producer_id_ceiling: reading.producer_id_ceiling });
+                return Ok(SourceCluster { id, ..atomic_source(&reading) });
             }
             Err(failure) => failure,
         };
@@ -109,7 +109,7 @@ impl Check {
             _ => return Err(failure.message),
         };
         self.note(severity, format!("{why}, so a failover may tear transactions, and the link cannot be reversed."));
-        Ok(SourceCluster { id, is_atomic: false, producer_id_ceiling: 0 })
+        Ok(SourceCluster { id, ..SourceCluster::default() })
     }
 
     /// Without these topics the link would have no coordinator.
@@ -348,6 +348,7 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
             name: name.clone(),
             id: topic.id.clone(),
             leader_epoch: topic.partitions.iter().flatten().map(|it| it.leader_epoch).max().unwrap_or(0),
+            promotion_epoch: topic.promotion_epoch,
             promoted_ms,
             is_limited: *name != context.config.registry_topic,
             partitions: promotion_offsets(topic)
@@ -360,13 +361,18 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     Ok(PromotedSide {
         topics: topics.collect::<Result<_, String>>()?,
         groups: reading.groups.iter().filter(|(_, it)| is_linked(&it.offsets)).map(|(id, _)| id.clone()).collect(),
-        source: SourceCluster {
-            id: reading.cluster_id.clone(),
-            is_atomic: true,
-            producer_id_ceiling: reading.producer_id_ceiling,
-        },
+        source: atomic_source(&reading),
         settings,
     })
+}
+
+fn atomic_source(reading: &SourceReading) -> SourceCluster {
+    SourceCluster {
+        id: reading.cluster_id.clone(),
+        is_atomic: true,
+        producer_id_ceiling: reading.producer_id_ceiling,
+        schema_id_floor: reading.schema_id_floor,
+    }
 }
 
 /// A topic that the other cluster hides from the link would pass for one that it has not promoted.

@@ -186,6 +186,7 @@ fn merge(
     Ok(SourceReading {
         cluster_id: context.broker.cluster_id.clone(),
         producer_id_ceiling: image.next_producer_id.value(),
+        schema_id_floor: image.operations.schema_id_floor(),
         link: image.operations.link(&query.name),
         topics,
         groups,
@@ -204,6 +205,7 @@ fn describe(image: &Image, topic: &Topic) -> SourceTopic {
         id: Some(topic.id.to_string()),
         replication_factor: topic.partitions.iter().map(|(_, it)| it.replicas.len() as i16).min().unwrap_or(1),
         role,
+        promotion_epoch: linked.as_ref().and_then(|linked| linked.promotion).map_or(0, |promotion| promotion.epoch),
         promoted_ms: linked.filter(|linked| linked.state == TopicState::Promoted).map(|linked| linked.since_ms),
         partitions: vec![None; topic.partitions.len()],
     }

@@ -10,8 +10,8 @@ use metadata::Update;
 use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
-    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, Link, LinkStatus, Phase,
-    PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, Side, SkipMirrorGap,
+    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, Link, LinkStatus, LowerShareStates,
+    Phase, PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, Side, SkipMirrorGap,
     StepRecoveryPoint, TakeRecoveryPoint, TopicState,
 };
 use private_api::{Query, QueryError, Request};
@@ -156,6 +156,10 @@ impl Links {
             DescribePromotedSide::NAME => {
                 let query: DescribePromotedSide = parse(request)?;
                 json::<DescribePromotedSide>(Box::pin(check::describe_promoted_side(context, &query.name)).await)
+            }
+            LowerShareStates::NAME => {
+                let query: LowerShareStates = parse(request)?;
+                json::<LowerShareStates>(Ok(Box::pin(context.broker.share_coordinators.lower_to(&query.ends)).await))
             }
             PlanPromotion::NAME => {
                 let query: PlanPromotion = parse(request)?;

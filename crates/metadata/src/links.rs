@@ -1,14 +1,17 @@
 //! The state of cluster links, as entries of the [`OperationState`] with JSON values: `link.link.<name>`,
-//! `link.topic.<topic id>`, `link.group.<group id>`, and `link.truncations.<topic id>.<run>` for a run of partitions.
-//! The entry of a promoted topic outlives its link.
+//! `link.topic.<topic id>`, `link.group.<group id>`, and for a run of partitions `link.truncations.<topic id>.<run>` and
+//! `link.divergences.<topic id>.<run>`. The entry of a promoted topic outlives its link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use private_api::links::{Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, Truncation};
+use private_api::links::{
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, Truncation,
+};
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::{Image, OperationState, PartitionId, Pattern, Topic};
 
@@ -17,8 +20,9 @@ const LINK: &str = "link.link.";
 pub(crate) const TOPIC: &str = "link.topic.";
 const GROUP: &str = "link.group.";
 const TRUNCATIONS: &str = "link.truncations.";
+const DIVERGENCES: &str = "link.divergences.";
 const REBOOTSTRAP: &str = "link.rebootstrap";
-/// How many partitions share an entry of truncations.
+/// How many partitions share an entry of truncations or divergences.
 const RUN: i32 = 64;
 
 impl OperationState {
@@ -55,10 +59,18 @@ impl OperationState {
     }
 
     /// What the partition's leader must remove before it leads.
-    pub fn link_truncation(&self, (topic, index): PartitionId) -> Option<Truncation> {
-        self.with_prefix(TRUNCATIONS).next()?;
-        let json = self.get(&format!("{TRUNCATIONS}{topic}.{}", index / RUN))?;
-        serde_json::from_str::<BTreeMap<i32, Truncation>>(json).ok()?.remove(&index)
+    pub fn link_truncation(&self, id: PartitionId) -> Option<Truncation> {
+        self.of_partition(TRUNCATIONS, id)
+    }
+
+    pub fn link_divergence(&self, id: PartitionId) -> Option<Divergence> {
+        self.of_partition(DIVERGENCES, id)
+    }
+
+    fn of_partition<T: DeserializeOwned>(&self, prefix: &str, (topic, index): PartitionId) -> Option<T> {
+        self.with_prefix(prefix).next()?;
+        let json = self.get(&format!("{prefix}{topic}.{}", index / RUN))?;
+        serde_json::from_str::<BTreeMap<i32, T>>(json).ok()?.remove(&index)
     }
 
     /// Whether this group id or transactional id belongs to a link that exists.
@@ -81,6 +93,10 @@ impl OperationState {
     /// Builds the records that delete a topic's truncations.
     pub fn forget_link_truncations(&self, topic: TopicId) -> Vec<ConfigRecord> {
         self.deletions(&format!("{TRUNCATIONS}{topic}."))
+    }
+
+    pub fn forget_link_divergences(&self, topic: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{DIVERGENCES}{topic}."))
     }
 }
 
@@ -143,11 +159,19 @@ pub fn group_record(id: &str, group: Option<&LinkedGroup>) -> ConfigRecord {
 }
 
 pub fn truncation_records(topic: TopicId, truncations: &BTreeMap<i32, Truncation>) -> Vec<ConfigRecord> {
-    let mut runs: BTreeMap<i32, BTreeMap<i32, Truncation>> = BTreeMap::new();
-    for (index, truncation) in truncations {
-        runs.entry(index / RUN).or_default().insert(*index, *truncation);
+    records_by_run(TRUNCATIONS, topic, truncations)
+}
+
+pub fn divergence_records(topic: TopicId, divergences: &BTreeMap<i32, Divergence>) -> Vec<ConfigRecord> {
+    records_by_run(DIVERGENCES, topic, divergences)
+}
+
+fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<i32, T>) -> Vec<ConfigRecord> {
+    let mut runs: BTreeMap<i32, BTreeMap<i32, &T>> = BTreeMap::new();
+    for (index, value) in values {
+        runs.entry(index / RUN).or_default().insert(*index, value);
     }
-    runs.iter().map(|(run, of_run)| json_record(&format!("{TRUNCATIONS}{topic}.{run}"), Some(of_run))).collect()
+    runs.iter().map(|(run, of_run)| json_record(&format!("{prefix}{topic}.{run}"), Some(of_run))).collect()
 }
 
 pub fn rebootstrap_record(until_ms: Option<i64>) -> ConfigRecord {

@@ -162,6 +162,7 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ListRebalances", "Lists the recent rebalances of a group, and their causes."),
     ("ListUnstablePartitions", "Lists the partitions on which a transaction is open."),
     ("LoadCatalogTable", "Returns the metadata of a table of the embedded Iceberg catalog."),
+    ("LowerShareStates", "Makes share groups forget the records that a link has truncated."),
     ("PlanPromotion", "Makes a link's coordinator commit a recovery point, and list what prevents a promotion."),
     ("ProbeAddresses", "Makes a node connect to the caller's advertised address."),
     ("PurgeDiscards", "Makes a leader delete the objects of the records that have left its log."),

@@ -76,6 +76,8 @@ planted_bugs::declare! {
     AnswerWithLocalEpochs,
     /// A failover keeps the commit markers beyond the recovery point.
     KeepCommitsBeyondRecoveryPoint,
+    /// A reversal truncates the log, and leaves the lost tail in the bucket.
+    KeepLostTailInBucket,
     /// After a failover, a producer must continue with the sequence number that follows its last mirrored batch.
     KeepMirroredSequences,
     /// The transactions that were open at a failover are never aborted.

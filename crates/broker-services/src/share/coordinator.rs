@@ -1,16 +1,18 @@
 //! Runs a share coordinator for each partition of `__share_group_state` that this broker leads (KIP-932). The
 //! coordinator logic itself is in `coordinator::share_state`.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::runtime::Now;
 use coordinator::share_state::{
-    ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse, ShareStateShard,
+    ShareKey, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse,
+    ShareStateShard,
 };
 use env::Env;
 use metadata::restored_ends::RestoredEnds;
 use metadata::{SHARE_GROUP_STATE_TOPIC, Update};
 use protocol::{ErrorCode, Uuid};
-use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
+use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp, TopicId};
 use replication::{Partition, Replicas};
 use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
@@ -70,6 +72,29 @@ impl ShareCoordinators {
         let refused = request.refused(ShareStateError::Coordinator(ErrorCode::NotCoordinator));
         let Some(shard) = self.host.shard_of(&request.share.to_string()) else { return refused };
         self.send(&shard, request).await.unwrap_or(refused)
+    }
+
+    /// Has the share groups get the records from these ends on, which are by topic and partition. Returns the partitions
+    /// of `__share_group_state` that have committed that.
+    pub async fn lower_to(&self, ends: &BTreeMap<String, BTreeMap<i32, i64>>) -> Vec<i32> {
+        let image = self.replicas.image();
+        let end_of = |share: &ShareKey| {
+            let topic = image.topics.by_id(TopicId(share.topic_id.0))?;
+            ends.get(&*topic.name)?.get(&share.partition).copied().map(Offset)
+        };
+
+        let mut lowered = Vec::new();
+        for shard in self.host.shards() {
+            let Some(requests) = shard.read(|machine| machine.lowering_requests(&end_of)).flatten() else { continue };
+            let responses: Vec<_> = requests.iter().map(|request| self.send(&shard, request)).collect();
+
+            let mut is_done = true;
+            for response in responses {
+                is_done &= response.await.is_ok_and(|response| response.error().is_none());
+            }
+            lowered.extend(is_done.then(|| shard.index()));
+        }
+        lowered
     }
 
     fn send(

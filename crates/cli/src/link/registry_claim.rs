@@ -41,16 +41,15 @@ async fn claim(session: &Session, name: &str, topics: &[String]) -> Result<Optio
 
     let name = &topic.name;
     let is_failover = topic.linked.promotion.is_some_and(|promotion| promotion.is_failover);
+    let skip = format!(" Its claim skips {RECOVERY_ID_GAP} ids, which the source may have given out.");
+    let skip = if is_failover { &skip } else { "" };
     if !status.link.is_atomic() {
-        let skip =
-            if is_failover { " `ottla schema skip-ids` skips the ids that the source may have given out." } else { "" };
         return Ok(Some(format!(
             "The brokers' schema registry only reads the topic {name}. Stop the source's registry, and run \
              `ottla schema claim`.{skip}"
         )));
     }
 
-    registry_claim::claim(session, if is_failover { RECOVERY_ID_GAP } else { 0 }).await?;
-    let skip = format!(" It skips {RECOVERY_ID_GAP} ids, which the source may have given out.");
-    Ok(Some(format!("The brokers' schema registry owns the topic {name}.{}", if is_failover { &skip } else { "" })))
+    registry_claim::claim(session).await?;
+    Ok(Some(format!("The brokers' schema registry owns the topic {name}.{skip}")))
 }

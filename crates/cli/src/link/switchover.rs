@@ -193,7 +193,7 @@ async fn reopen_source(
     }
     dialog.make(source, &LinkChange::UndoDemotion).await?;
 
-    if had_registry && let Err(error) = registry_claim::claim(source, 0).await {
+    if had_registry && let Err(error) = registry_claim::claim(source).await {
         dialog.warn([format!("The source's schema registry is read-only until `ottla schema claim`: {error}.")]);
     }
     Ok(())

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use metadata::links::{group_record, link_record, topic_record, truncation_records};
+use metadata::schema_registry::floor_record;
 use metadata::{Image, Partition, Topic};
 use private_api::links::{
     GroupState, Link, LinkedGroup, LinkedTopic, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
@@ -136,6 +137,13 @@ impl<'a> ChangeDraft<'a> {
         self.records.push(group_record(id, group.as_ref()));
     }
 
+    /// The ids that the source's registry has skipped may be in use, although its topic of schemas does not show them.
+    pub fn raise_schema_id_floor(&mut self, id: i32) {
+        if id > self.image().operations.schema_id_floor() {
+            self.records.push(floor_record(id));
+        }
+    }
+
     /// The state for the handler of one of Kafka's requests, with the records so far. In it the topic `unguarded` is an
     /// ordinary one, so that the link may make the changes that clients may not.
     pub fn state_for_request(&self, unguarded: Option<TopicId>) -> Box<ControllerState> {
@@ -166,4 +174,8 @@ impl<'a> ChangeDraft<'a> {
         whole.push(EndTransactionRecord::default());
         Ok((whole, self.warnings))
     }
+}
+
+pub(crate) fn highest_epoch(topic: &Topic) -> i32 {
+    topic.partitions.iter().map(|(_, partition)| partition.leader_epoch.0).max().unwrap_or(0)
 }

@@ -1,13 +1,18 @@
 //! Closes the topics and groups of a cluster that was the source of a link, and makes them mirrors of the other side.
-use metadata::links::{Selection, link_record, rebootstrap_record, topic_record};
+use std::sync::Arc;
+
+use env::collections::Collect;
+use metadata::Topic;
+use metadata::links::{Selection, divergence_records, link_record, rebootstrap_record, topic_record};
 use metadata::schema_registry::{owner_record, released_record};
+use planted_bugs::planted;
 use private_api::links::{
-    GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, StopReason,
-    TopicRepair, TopicState,
+    Divergence, GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, REVERSAL_EPOCH_GAP,
+    SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState,
 };
 use record::LeaderEpoch;
 
-use super::change_draft::ChangeDraft;
+use super::change_draft::{ChangeDraft, highest_epoch};
 use super::lifecycle::{begin_mirroring, check_new, check_settings, mirror_again};
 
 const REBOOTSTRAP_MS: i64 = 300_000;
@@ -116,6 +121,8 @@ pub(super) fn reverse(
         if linked.state != TopicState::Demoted {
             return Err(format!("The topic {} is not demoted. Run the command again.", topic.name));
         }
+        let promotion = repair.promotion.as_ref().ok_or("The reversal lacks the other cluster's promotion offsets.")?;
+        let topic = begin_reversal_epoch(draft, &topic, promotion);
         mirror_again(draft, &topic, linked, repair)?;
     }
     for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
@@ -131,4 +138,22 @@ pub(super) fn reverse(
         }
     }
     begin_mirroring(draft, link, source)
+}
+
+/// Raises the topic's leader epochs to the one that tells the clients of its new mirror from those of its lost tail, and
+/// stores where that tail begins. Returns the changed topic.
+fn begin_reversal_epoch(draft: &mut ChangeDraft<'_>, topic: &Topic, promotion: &SourcePromotion) -> Arc<Topic> {
+    let next_epoch = highest_epoch(topic).saturating_add(1);
+    let epoch = next_epoch.max(promotion.epoch.saturating_sub(REVERSAL_EPOCH_GAP));
+    planted!(ReverseInNextEpoch => let epoch = next_epoch);
+    for (index, partition) in topic.partitions.iter() {
+        draft.set_leader_epoch(topic.id, index, (**partition).clone(), LeaderEpoch(epoch));
+    }
+
+    let divergences = promotion.offsets.iter().map(|(index, &offset)| (*index, Divergence { epoch, offset }));
+    let mut records = draft.image().operations.forget_link_divergences(topic.id);
+    records.extend(divergence_records(topic.id, &divergences.collect_map()));
+    records.into_iter().for_each(|record| draft.records.push(record));
+
+    draft.image().topics.by_id(topic.id).expect("the topic was just changed").clone()
 }

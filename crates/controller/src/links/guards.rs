@@ -48,6 +48,7 @@ pub fn check_registration<'a>(
 pub fn forget_topic(draft: &mut ImageDraft, id: TopicId) {
     if draft.image().operations.linked_topic(id).is_some() {
         draft.image().operations.forget_link_truncations(id).into_iter().for_each(|record| draft.push(record));
+        draft.image().operations.forget_link_divergences(id).into_iter().for_each(|record| draft.push(record));
         draft.push(topic_record(id, None));
     }
 }

@@ -56,6 +56,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     let local_producer_ids_end = draft.state.image.next_producer_id.value();
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
+    draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {
         source: Some(source.clone()),
         phase: Phase::Mirroring,

@@ -13,6 +13,7 @@ use private_api::admin_messages::{Preview, Response};
 use private_api::links::{LinkChange, check_link_name};
 
 use self::change_draft::ChangeDraft;
+pub(crate) use self::change_draft::highest_epoch;
 pub use self::guards::{check_config, check_not_linked, check_registration, forget_topic};
 use crate::admin_refusals::refused;
 use crate::controller_result::Decision;

@@ -5,15 +5,12 @@ use metadata::Topic;
 use metadata::links::rebootstrap_record;
 use planted_bugs::planted;
 use private_api::links::{
-    GroupState, Link, LinkedTopic, Phase, Promotion, TopicState, TopicVersion, Truncation, TruncationPurpose,
+    GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, TopicState, TopicVersion, Truncation,
+    TruncationPurpose,
 };
 use record::LeaderEpoch;
 
-use super::change_draft::ChangeDraft;
-
-/// A promotion's leader epoch lies this far above those of both clusters, since the source's may have risen unseen.
-/// Clients ignore metadata with a lower epoch than they know, or reset their position.
-const EPOCH_GAP: i32 = 1 << 16;
+use super::change_draft::{ChangeDraft, highest_epoch};
 
 pub(super) fn promote(
     draft: &mut ChangeDraft<'_>,
@@ -64,9 +61,11 @@ fn open_topic(
     state: TopicState,
     is_failover: bool,
 ) -> Result<(), String> {
-    let local_epoch = topic.partitions.iter().map(|(_, partition)| partition.leader_epoch.0).max().unwrap_or(0);
-    let epoch =
-        local_epoch.max(linked.source_epoch).checked_add(EPOCH_GAP).filter(|epoch| *epoch < i32::MAX - EPOCH_GAP);
+    let local_epoch = highest_epoch(topic);
+    let epoch = local_epoch
+        .max(linked.source_epoch)
+        .checked_add(PROMOTION_EPOCH_GAP)
+        .filter(|epoch| *epoch < i32::MAX - PROMOTION_EPOCH_GAP);
     let epoch = epoch.ok_or_else(|| format!("The topic {} has no leader epochs left for a promotion.", topic.name))?;
     planted!(PromoteInNextEpoch => let epoch = local_epoch + 1);
 
@@ -179,6 +178,13 @@ pub(super) fn end_truncation(draft: &mut ChangeDraft<'_>, link: &Link, wanted: &
             open_topic(draft, link, &topic, linked, TopicState::Drill, true)
         }
         _ => {
+            // In the next epoch, share partitions load their lowered state, and leaders add late aborts to the object that
+            // a truncation has written.
+            for (index, partition) in topic.partitions.iter() {
+                let epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
+                draft.set_leader_epoch(topic.id, index, (**partition).clone(), epoch);
+            }
+
             // A repaired topic may have much to copy, for which the recovery point must not wait.
             let state = if purpose == TruncationPurpose::Repair { TopicState::Copying } else { TopicState::Mirror };
             draft.set_topic(topic.id, LinkedTopic { state, promotion: None, ..linked });

@@ -4,7 +4,8 @@ use metadata::ottla_version;
 use private_api::admin_messages::Operation;
 use private_api::links::{
     Acl, GroupState, LINKS_MAX, Link, LinkSettings, LinkUpdate, LinkedTopic, NamePatterns, PARTITIONS_MAX, Phase,
-    SourceCluster, StopReason, TopicRepair, TopicShape, TopicState, TopicVersion, Truncation, TruncationPurpose,
+    SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicShape, TopicState, TopicVersion, Truncation,
+    TruncationPurpose,
 };
 use protocol::ErrorCode;
 use protocol::broker_registration_request::Feature;
@@ -30,7 +31,12 @@ fn settings(topics: &str) -> LinkSettings {
 }
 
 fn source() -> SourceCluster {
-    SourceCluster { id: "the-source".to_owned(), is_atomic: true, producer_id_ceiling: SOURCE_CEILING }
+    SourceCluster {
+        id: "the-source".to_owned(),
+        is_atomic: true,
+        producer_id_ceiling: SOURCE_CEILING,
+        schema_id_floor: 0,
+    }
 }
 
 fn creation(settings: LinkSettings) -> LinkChange {
@@ -133,6 +139,7 @@ fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
         source_epoch: SOURCE_EPOCH,
         since_ms: 1,
         is_limited: true,
+        promotion: Some(SourcePromotion { epoch: SOURCE_EPOCH, offsets: BTreeMap::from([(index, 5)]) }),
     }
 }
 

@@ -74,6 +74,10 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             draft.records.push(metadata::links::link_record(draft.name, Some(&listed)));
             Ok(())
         }
+        LinkUpdate::RaiseSchemaIdFloor(id) => {
+            draft.raise_schema_id_floor(*id);
+            Ok(())
+        }
         LinkUpdate::NoteCaughtUp(topic) => {
             let (topic, linked) = fetched_topic(draft, topic)?;
             let since_ms = draft.state.wall_ms;

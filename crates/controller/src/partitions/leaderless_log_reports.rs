@@ -91,6 +91,13 @@ impl LeaderlessPartitions {
         let gives_up_disks = partition.is_reset_by_recovery;
         planted!(ClearElrInOutage if last_leader.is_none() => let gives_up_disks = true);
         let has_all_disks = gives_up_disks || candidates.iter().all(|candidate| candidate.is_in_place);
+        let has_all_reports = candidates.len() == partition.replicas.len();
+
+        // A replica that was away while a link truncated the partition has records that must not return.
+        if image.operations.linked_topic(id.0).is_some() && candidates.iter().any(|it| it.is_eligible && it.is_in_place)
+        {
+            candidates.retain(|it| it.is_eligible || it.log.position().0 >= partition.lossy_epoch);
+        }
         let waits_since = reports.and_then(|reports| reports.waits_since);
 
         // A replica that cannot take the restored records, as on a full disk, never reports.
@@ -98,7 +105,7 @@ impl LeaderlessPartitions {
         let is_late = reports.is_some_and(|it| it.first_reported_at + state.options.times.election_wait <= state.now);
         let reports = if lacks_report && !(has_restored && is_late) {
             ReportState::Pending
-        } else if candidates.len() == partition.replicas.len() && has_all_disks || has_restored {
+        } else if has_all_reports && has_all_disks || has_restored {
             ReportState::Complete
         } else if waits_since.is_some_and(|since| since + state.options.times.election_wait <= state.now) {
             ReportState::WaitOver

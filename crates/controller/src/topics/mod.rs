@@ -29,10 +29,10 @@ fn new_partition(state: &ControllerState, topic: TopicId, index: usize, replicas
     let image = &state.image;
     let isr: Replicas = replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     let in_maintenance = image.operations.maintenance().map(|lease| lease.broker);
-    // In a topic that a link has promoted, a lower epoch stands for the mirror, which takes no records.
-    let promotion = image.operations.linked_topic(topic).and_then(|linked| linked.promotion);
+    // In the topic of a link, a lower epoch stands for the time before its last promotion or reversal.
+    let linked = image.topics.by_id(topic).filter(|_| image.operations.linked_topic(topic).is_some());
     let partition = Partition {
-        leader_epoch: record::LeaderEpoch(promotion.map_or(0, |promotion| promotion.epoch)),
+        leader_epoch: record::LeaderEpoch(linked.map_or(0, |topic| crate::links::highest_epoch(topic))),
         leader: Some(*isr.iter().find(|id| Some(**id) != in_maintenance).or(isr.first())?),
         isr,
         directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),

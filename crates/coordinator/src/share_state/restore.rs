@@ -20,8 +20,12 @@ impl<T> ShareStates<T> {
 }
 
 impl Snapshot {
+    pub(super) fn reaches_beyond(&self, end: Offset) -> bool {
+        self.start_offset > end || self.batches.iter().any(|batch| batch.last_offset >= end)
+    }
+
     pub(super) fn lower_to(&mut self, end: Offset) {
-        if self.start_offset <= end && self.batches.iter().all(|batch| batch.last_offset < end) {
+        if !self.reaches_beyond(end) {
             return;
         }
         self.start_offset = self.start_offset.min(end);

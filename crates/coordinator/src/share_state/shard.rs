@@ -10,8 +10,11 @@ use metadata::restored_ends::RestoredEnds;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
-use super::state_machine::ShareStates;
-use super::{ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse};
+use super::state_machine::{ShareStates, StateEntry};
+use super::{
+    ShareKey, ShareStateConfig, ShareStateError, ShareStateRecord, ShareStateRequest, ShareStateResponse,
+    StateOperation,
+};
 use crate::group::ReplayError;
 use crate::shard_lifecycle::ShardState;
 
@@ -109,6 +112,18 @@ impl<T> ShareStateShard<T> {
         if let Some(states) = self.state.machine_mut() {
             states.operations = image.operations.clone();
         }
+    }
+
+    /// The initializations that make the states forget all from the end that `end_of` gives for their partition. It returns
+    /// `None` while the shard is loading.
+    pub fn lowering_requests(&self, end_of: &dyn Fn(&ShareKey) -> Option<Offset>) -> Option<Vec<ShareStateRequest>> {
+        let request_of = |(share, entry): (&ShareKey, &StateEntry)| {
+            let end = end_of(share).filter(|end| entry.state.reaches_beyond(*end))?;
+            let start_offset = Some(entry.state.start_offset.min(end));
+            let operation = StateOperation::Initialize { state_epoch: entry.state_epoch_max, start_offset };
+            Some(ShareStateRequest { share: share.clone(), is_known: true, operation })
+        };
+        Some(self.state.machine()?.entries.iter().filter_map(request_of).collect())
     }
 
     /// Deletes the share state of deleted topics.

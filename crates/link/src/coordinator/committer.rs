@@ -87,14 +87,7 @@ impl Coordinator {
         // A refused update is planned again from the next image.
         let updates: Vec<_> =
             round.topics.iter().filter_map(|(name, (_, linked))| round.next_state(name, linked)).collect();
-        let truncated = updates.iter().filter_map(|update| match update {
-            LinkUpdate::EndTruncation(topic) => Some(&topic.name),
-            _ => None,
-        });
-        let truncated: Vec<&String> = truncated.collect();
-        if !truncated.is_empty() {
-            self.lower_groups(store, &truncated, &round.reports).await?;
-        }
+        self.prepare_truncation_ends(store, &updates, &round.topics, &round.reports).await?;
         if !updates.is_empty()
             && let Err(reason) = self.update(updates).await
         {

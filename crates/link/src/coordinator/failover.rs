@@ -36,12 +36,15 @@ impl Coordinator {
         }
 
         let mut poll = POLL_MIN;
-        while let Err(reason) = self.step_topics(&stored).await {
+        while let Err(reason) = self.step_topics(store, &stored).await {
             self.note_obstacle(reason);
             self.context().sleep(poll).await;
             poll = (poll * 5 / 4).min(POLL_MAX);
         }
 
+        if self.link.phase == Phase::FailingOverToLatest {
+            self.lower_groups_after_failover(store, &stored).await;
+        }
         if self.link.phase == Phase::StoppingDrill && self.link.drill_id != 0 && stored.drill_id == self.link.drill_id {
             self.restore_groups(store).await?;
         }
@@ -49,7 +52,7 @@ impl Coordinator {
     }
 
     /// Takes each topic one step further. Fails with what the phase waits for.
-    async fn step_topics(&self, stored: &StoredPoint) -> Result<(), String> {
+    async fn step_topics(&self, store: &mut Store, stored: &StoredPoint) -> Result<(), String> {
         let image = self.context().image();
         let topics = self.topics(&image);
         let reports = self.read_mirrors(&image, &topics).await;
@@ -72,6 +75,7 @@ impl Coordinator {
             obstacle.get_or_insert_with(|| format!("the controller has yet to change {name}"));
         }
 
+        self.prepare_truncation_ends(store, &updates, &topics, &reports).await?;
         self.update(updates).await?;
         obstacle.map_or(Ok(()), Err)
     }

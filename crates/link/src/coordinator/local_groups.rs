@@ -1,19 +1,28 @@
 //! Keeps the offsets of this cluster's groups from pointing past records that a link removes. That concerns the groups
 //! which the link does not copy too, since they would skip the records that take those offsets later.
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use broker_services::channels::broker_channel::Purpose;
 use broker_services::link_queries::Visibility;
 use env::collections::Collect;
-use private_api::links::{GroupOffsets, NamePatterns, TakeRecoveryPoint, TopicState};
+use metadata::SHARE_GROUP_STATE_TOPIC;
+use private_api::links::{
+    GroupOffsets, LinkUpdate, LowerShareStates, NamePatterns, TakeRecoveryPoint, TopicState, TruncationPurpose,
+};
 
 use super::point::StoredPoint;
 use super::store::Store;
-use super::{Coordinator, Reports};
+use super::{Coordinator, LinkedTopics, RETRY_BACKOFF, Reports};
 use crate::context::reserved_id;
 use crate::served_points;
 
 /// The groups in which the brokers keep the positions of Iceberg tables.
 const TABLE_GROUPS: &str = r"ottla\.table\..*";
+const LOWERING_WAIT: Duration = Duration::from_secs(5);
+
+/// Log end offsets by topic and partition.
+type Ends = BTreeMap<String, BTreeMap<i32, i64>>;
 
 struct Everything;
 
@@ -46,25 +55,96 @@ impl Coordinator {
         Ok(ids)
     }
 
-    /// Lowers all offsets in these topics to the ends at which their truncations have left them.
-    pub(super) async fn lower_groups(
+    /// Lowers the groups to the ends of the topics whose truncations these updates end. A failover and a drill remove no
+    /// record for which a copied group has an offset, so there only share groups need it.
+    pub(super) async fn prepare_truncation_ends(
         &self,
         store: &mut Store,
-        topics: &[&String],
+        updates: &[LinkUpdate],
+        topics: &LinkedTopics,
         reports: &Reports,
     ) -> Result<(), String> {
+        let truncated = updates.iter().filter_map(|update| match update {
+            LinkUpdate::EndTruncation(topic) => Some(&topic.name),
+            _ => None,
+        });
+        let mut ends = ends_of(truncated, reports);
+        self.lower_share_groups(&ends).await?;
+
+        ends.retain(|name, _| topics[name].1.state == TopicState::Truncating(TruncationPurpose::Repair));
+        self.lower_groups(store, &ends).await
+    }
+
+    /// `failover --latest` gives up a reversal or a repair that may have truncated its topics already. It must also work
+    /// while partitions are offline, so this waits only for a limited time.
+    pub(super) async fn lower_groups_after_failover(&self, store: &mut Store, stored: &StoredPoint) {
+        let context = self.context();
+        let deadline = context.now() + LOWERING_WAIT;
+        loop {
+            let image = context.image();
+            let mut topics = self.topics(&image);
+            topics.retain(|name, (_, linked)| {
+                linked.promotion.is_some_and(|it| it.is_failover) && stored.topic(name, linked).is_none()
+            });
+            if topics.is_empty() {
+                return;
+            }
+
+            let ends = ends_of(topics.keys(), &*self.read_mirrors(&image, &self.topics(&image)).await);
+            let has_all = topics.iter().all(|(name, (topic, _))| ends[name].len() == topic.partitions.len());
+            let is_late = context.now() >= deadline;
+            if has_all || is_late {
+                match self.lower_groups(store, &ends).await.and(self.lower_share_groups(&ends).await) {
+                    Ok(()) => return,
+                    Err(reason) if is_late => {
+                        return tracing::warn!(
+                            link = self.name(),
+                            "groups may have offsets beyond their partitions: {reason}"
+                        );
+                    }
+                    Err(_) => {}
+                }
+            }
+            context.sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    async fn lower_groups(&self, store: &mut Store, ends: &Ends) -> Result<(), String> {
+        if ends.is_empty() {
+            return Ok(());
+        }
+
         let mut wanted = BTreeMap::new();
         for id in self.load_groups(store).await? {
             let mut offsets = store.groups[&id].clone();
-            for (topic, partitions) in offsets.iter_mut().filter(|(topic, _)| topics.contains(topic)) {
+            for (topic, partitions) in &mut offsets {
                 for (index, (offset, _)) in partitions {
-                    let ends = reports.get(topic).and_then(|reports| reports.get(index));
-                    *offset = ends.map_or(*offset, |ends| ends.log_end.min(*offset));
+                    let end = ends.get(topic).and_then(|ends| ends.get(index));
+                    *offset = end.map_or(*offset, |end| *end.min(offset));
                 }
             }
             wanted.insert(id, offsets);
         }
         store.commit(wanted).await.map(drop)
+    }
+
+    async fn lower_share_groups(&self, ends: &Ends) -> Result<(), String> {
+        let (context, image) = (self.context(), self.context().image());
+        let Some(states) = image.topics.by_name(SHARE_GROUP_STATE_TOPIC).filter(|_| !ends.is_empty()) else {
+            return Ok(());
+        };
+
+        let query = LowerShareStates { ends: ends.clone() };
+        let mut lowered = BTreeSet::new();
+        for leader in states.partitions.iter().filter_map(|(_, partition)| partition.leader).collect_set() {
+            lowered.extend(Box::pin(context.ask(leader, Purpose::LinkCoordinator, &query)).await?);
+        }
+        match states.partitions.iter().find(|(index, _)| !lowered.contains(index)) {
+            Some((index, _)) => {
+                Err(format!("the share groups of {SHARE_GROUP_STATE_TOPIC}-{index} have no coordinator"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The reserved group that keeps a group's offsets during a drill.
@@ -108,4 +188,13 @@ impl Coordinator {
         }
         store.commit(wanted).await.map(drop)
     }
+}
+
+/// Where the mirrored records of these topics end, as far as their leaders have said.
+fn ends_of<'a>(names: impl Iterator<Item = &'a String>, reports: &Reports) -> Ends {
+    let of_topic = |name: &String| {
+        let partitions = reports.get(name).into_iter().flatten();
+        partitions.map(|(index, ends)| (*index, ends.promotion_offset.unwrap_or(ends.log_end))).collect_map()
+    };
+    names.map(|name| (name.clone(), of_topic(name))).collect_map()
 }

@@ -56,6 +56,9 @@ impl SourceSync {
         self.find_orphans(coordinator, reading).await?;
         self.follow_topics(coordinator, reading, is_due).await?;
         self.follow_groups(coordinator, reading, is_due).await?;
+        if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
+            coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
+        }
         if is_due {
             self.omissions.acls = follow_acls(coordinator).await.err();
             self.compared_at = Some(now);

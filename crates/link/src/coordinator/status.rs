@@ -8,7 +8,7 @@ use metadata::Image;
 use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
-    Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, Standing, TopicState, TopicStatus,
+    Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, Standing, TopicState, TopicStatus, TruncationPurpose,
 };
 
 use super::point::{Point, partitions_of};
@@ -79,7 +79,7 @@ impl Coordinator {
                 (promotion_offsets, lag_records, is_in_point);
         }
 
-        let mut fetched = status.topics.iter().filter(|topic| topic.linked.state.is_fetched());
+        let mut fetched = status.topics.iter().filter(|topic| is_following(&topic.linked));
         status.lag_records =
             state.latest.as_ref().and_then(|_| fetched.try_fold(0, |sum, it| Some(sum + it.lag_records?)));
         status.time_left_ms = status.lag_records.and_then(|lag| time_left(&state, lag)).map(|it| it.as_millis() as u64);
@@ -250,10 +250,15 @@ fn ends_of<'a>(reports: &'a Reports, topic: &str, index: i32) -> Option<&'a Mirr
     reports.get(topic)?.get(&index)
 }
 
+/// Whether the topic is fetched, or will be once a repair or a reversal has truncated it.
+fn is_following(linked: &LinkedTopic) -> bool {
+    linked.state.is_fetched() || linked.state == TopicState::Truncating(TruncationPurpose::Repair)
+}
+
 /// The mirrors that wait, with the reason. Those of a topic that the source has deleted have a notice of their own.
 fn waiting<'a>(state: &'a State, topics: &'a LinkedTopics) -> impl Iterator<Item = (&'a String, i32, &'a String)> {
     let is_fetched = |name: &String| {
-        topics.get(name).is_some_and(|(_, linked)| linked.state.is_fetched()) && !state.omissions.orphans.contains(name)
+        topics.get(name).is_some_and(|(_, linked)| is_following(linked)) && !state.omissions.orphans.contains(name)
     };
     state.reports.iter().filter(move |(name, _)| is_fetched(name)).flat_map(|(name, partitions)| {
         partitions.iter().filter_map(move |(index, ends)| match &ends.standing {
@@ -265,7 +270,11 @@ fn waiting<'a>(state: &'a State, topics: &'a LinkedTopics) -> impl Iterator<Item
 
 /// A first copy has the version of its creation.
 fn copying_again(topics: &LinkedTopics) -> impl Iterator<Item = &String> {
-    let is_repeated = |linked: &LinkedTopic| linked.state == TopicState::Copying && linked.version != linked.copy_id;
+    let is_repeated = |linked: &LinkedTopic| match linked.state {
+        TopicState::Copying => linked.version != linked.copy_id,
+        TopicState::Truncating(purpose) => purpose == TruncationPurpose::Repair,
+        _ => false,
+    };
     topics.iter().filter(move |(_, (_, linked))| is_repeated(linked)).map(|(name, _)| name)
 }
 

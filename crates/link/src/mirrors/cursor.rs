@@ -80,7 +80,7 @@ impl Cursor {
             let chunk = log.read_chunk(ends.log_end - 1..ends.log_end).await.ok().and_then(Result::ok);
             chunk.ok_or_else(unreadable)?.batches
         } else if ends.log_start < ends.log_end {
-            // An election may have given the log the bucket's end, and with it records that a reversal had truncated.
+            // Local retention has deleted the batch, or an election has given the log the bucket's end.
             let read = batch_reads::read_mirror_batch(context, cursor.mirror.replica.name(), ends.log_end - 1);
             Box::pin(read).await.ok_or_else(unreadable)?
         } else {
@@ -307,6 +307,10 @@ impl Cursor {
         let rules = &self.mirror.rules;
         let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
         let may_miss_tombstones = rules.is_compacted && lag_ms > rules.delete_retention_ms.max(COMPACTED_LAG_MS_MIN);
+        // A gap may have had the marker that aborts an open transaction, which its producer's next one would commit.
+        let may_miss_marker = rules.is_compacted
+            && lag_ms > rules.delete_retention_ms
+            && self.mirror.replica.log().first_undecided_offset().is_some();
 
         let (mut size_bytes, mut expected) = (0, self.end);
         for batch in Batches::new(records) {
@@ -324,10 +328,9 @@ impl Cursor {
             if is_emptied_marker && self.mirror.replica.log().has_open_transaction(batch.producer_id()) {
                 return Err(self.stop("has an open transaction whose marker the source has compacted away", true));
             }
-            if may_miss_tombstones
-                && self.end > Offset::ZERO
-                && (batch.base_offset() > expected || mark_of(&batch).is_compacted())
-            {
+            let follows_gap = batch.base_offset() > expected;
+            let is_compacted = self.end > Offset::ZERO && (follows_gap || mark_of(&batch).is_compacted());
+            if may_miss_tombstones && is_compacted || may_miss_marker && follows_gap {
                 if rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
                     return Err(Setback::Wait("its link's coordinator has not told the recovery point".to_owned()));
                 }

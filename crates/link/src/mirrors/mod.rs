@@ -1,6 +1,5 @@
 //! The replicas of one link on this broker. Their leaders fetch from the source, apply the truncations that the
 //! controller orders, and report to the link's coordinator. All replicas follow the recovery point.
-mod bucket_conflicts;
 mod cursor;
 mod fetcher;
 mod limits;
@@ -98,7 +97,6 @@ impl Mirrors {
             Box::pin(self.end_local_transactions()),
             Box::pin(router::run(&self)),
             Box::pin(limits::run(&self)),
-            Box::pin(bucket_conflicts::run(&self)),
         ];
         join_all(parts).await;
     }

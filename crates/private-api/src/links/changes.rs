@@ -71,6 +71,16 @@ pub struct TopicRepair {
     /// The new value of [`super::LinkedTopic::since_ms`].
     pub since_ms: i64,
     pub is_limited: bool,
+    /// It is set for a reversal.
+    pub promotion: Option<SourcePromotion>,
+}
+
+/// Where the other cluster's own records of a topic begin.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct SourcePromotion {
+    pub epoch: i32,
+    /// The promotion offsets of the partitions that are truncated.
+    pub offsets: BTreeMap<i32, i64>,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -90,6 +100,8 @@ pub enum LinkUpdate {
         shape: TopicShape,
     },
     NoteTopicsListed,
+    /// The source's registry has skipped the schema ids up to this one.
+    RaiseSchemaIdFloor(i32),
     NoteCaughtUp(TopicVersion),
     Stop {
         topic: TopicVersion,

@@ -123,6 +123,7 @@ pub struct PromotedTopic {
     pub id: Option<String>,
     /// The highest of its partitions.
     pub leader_epoch: i32,
+    pub promotion_epoch: i32,
     pub promoted_ms: i64,
     pub is_limited: bool,
     /// The log start offset and the promotion offset of each partition. The second is a guess unless it is the larger.

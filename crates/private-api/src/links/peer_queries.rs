@@ -25,18 +25,19 @@ impl Query for TakeRecoveryPoint {
 }
 
 /// What a source has at one time.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default)]
 pub struct SourceReading {
     pub cluster_id: String,
     pub producer_id_ceiling: i64,
+    pub schema_id_floor: i32,
     /// The source's own link of the caller's name.
     pub link: Option<Link>,
     pub topics: BTreeMap<String, SourceTopic>,
     pub groups: BTreeMap<String, SourceGroup>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default)]
 pub struct SourceTopic {
     pub id: Option<String>,
@@ -44,6 +45,8 @@ pub struct SourceTopic {
     pub role: SourceRole,
     /// When the source's own link has promoted the topic.
     pub promoted_ms: Option<i64>,
+    /// The leader epoch of that promotion.
+    pub promotion_epoch: i32,
     /// A partition whose leader has not told its offsets is `None`.
     pub partitions: Vec<Option<SourcePartition>>,
 }
@@ -61,13 +64,13 @@ pub enum SourceRole {
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default)]
 pub struct SourcePartition {
-    #[serde(rename = "s")]
+    #[serde(rename = "s", skip_serializing_if = "is_default")]
     pub log_start: i64,
     #[serde(rename = "l")]
     pub last_stable_offset: i64,
     #[serde(rename = "h")]
     pub high_watermark: i64,
-    #[serde(rename = "e")]
+    #[serde(rename = "e", skip_serializing_if = "is_default")]
     pub leader_epoch: i32,
     /// Compaction may have used the records below this offset.
     #[serde(rename = "c", skip_serializing_if = "Option::is_none")]
@@ -250,4 +253,21 @@ pub struct CommitLinkOffsets {
 impl Query for CommitLinkOffsets {
     const NAME: &'static str = "CommitLinkOffsets";
     type Result = ();
+}
+
+/// Has a broker's share coordinators forget what their groups have acknowledged beyond the ends of truncated partitions.
+#[derive(Deserialize, Serialize)]
+pub struct LowerShareStates {
+    /// The log end offsets by topic and partition.
+    pub ends: BTreeMap<String, BTreeMap<i32, i64>>,
+}
+
+impl Query for LowerShareStates {
+    const NAME: &'static str = "LowerShareStates";
+    /// The partitions of `__share_group_state` for which it is done.
+    type Result = Vec<i32>;
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

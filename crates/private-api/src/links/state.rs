@@ -9,6 +9,13 @@ pub const GROUPS_MAX: usize = 20_000;
 pub const GROUP_ID_BYTES_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 64;
 
+/// A promotion's leader epoch lies this far above those of both clusters, since the source's may have risen unseen.
+/// Clients ignore metadata with a lower epoch than they know, or reset their position.
+pub const PROMOTION_EPOCH_GAP: i32 = 1 << 16;
+/// A reversal's leader epoch lies this far below the promoted cluster's. So both clusters can tell a client that has read
+/// the new mirror from one that may have read a lost tail.
+pub const REVERSAL_EPOCH_GAP: i32 = PROMOTION_EPOCH_GAP / 2;
+
 /// A link's transactional id is this and its name. So is the group that stores its recovery point.
 pub const RESERVED_PREFIX: &str = "ottla.link.";
 
@@ -70,6 +77,8 @@ pub struct SourceCluster {
     pub is_atomic: bool,
     /// Its producer ids lie below this one for now. It is 0 if the source does not tell.
     pub producer_id_ceiling: i64,
+    /// Its registry has skipped the schema ids up to this one, which its topic of schemas does not show.
+    pub schema_id_floor: i32,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -171,6 +180,15 @@ pub enum Truncation {
     AtCommitFrom(i64),
     /// All records. The log continues at this offset, which lies beyond its end.
     RestartAt(i64),
+}
+
+/// Where a reversal has truncated a partition. A client that has read beyond that in a lower epoch must go back.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Divergence {
+    /// The leader epoch of the reversal.
+    pub epoch: i32,
+    /// The other cluster's promotion offset.
+    pub offset: i64,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]

@@ -85,6 +85,10 @@ async fn note_lost_markers(
     head: &Head,
     may_lack_records: bool,
 ) -> Result<(), TierError> {
+    // A mirror gets its markers from its source, and a failover aborts what is open.
+    if replica.link_role().is_mirror() {
+        return Ok(());
+    }
     let markers = lost_markers::find(tier, replica, head, may_lack_records).await?;
     replica.with_election(|election| election.markers = markers);
     Ok(())

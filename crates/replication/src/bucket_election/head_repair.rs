@@ -5,7 +5,7 @@ use tier::{Comparison, LostEnd, Salvage, Tier, TierError};
 use crate::{Partition, Replicas};
 
 /// A claim would make a blank head of a missing one, and the new leader would use the objects' offsets again.
-pub(super) async fn require_head(tier: &Tier, key: PartitionKey) -> Result<(), TierError> {
+pub(crate) async fn require_head(tier: &Tier, key: PartitionKey) -> Result<(), TierError> {
     let is_blank = tier.heads.load(key).await?.is_none_or(|head| head.is_unused());
     if is_blank && Comparison::of(tier, key).await?.has_lost_head() {
         return Err(TierError::Missing { key: key.head() });

@@ -24,6 +24,7 @@ use self::backup_download::DirectoryDownloads;
 use self::head_consultation::Finding;
 #[cfg(test)]
 pub(crate) use self::head_consultation::compare;
+pub(crate) use self::head_repair::require_head;
 pub(crate) use self::lost_markers::{LostMarker, find as find_lost_markers};
 pub(crate) use self::rules::Report;
 use self::rules::{Consultation, Need, Standing, WAIT_MAX};

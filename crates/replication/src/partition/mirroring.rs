@@ -1,14 +1,14 @@
 //! A partition of a cluster link: who may append to it, the append of the source's batches, and the truncation that the
 //! controller orders. The crate `link` fetches the batches, and decides when.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU8, Ordering};
 
 use bytes::Bytes;
 use planted_bugs::planted;
-use private_api::links::{LinkedTopic, TopicState, Truncation, TruncationPurpose};
+use private_api::links::{Divergence, LinkedTopic, REVERSAL_EPOCH_GAP, TopicState, Truncation, TruncationPurpose};
 use record::{BatchClass, Batches, LeaderEpoch, Offset, ProducerId, ReadCommittedFilter, Timestamp};
 use storage::batch_validation::Validated;
-use storage::{AppendedBatch, LinkRules, Log, PromotionRules, TruncateError};
+use storage::{AppendedBatch, LinkRules, Log, PromotionRules, TieredState, TruncateError};
 
 use super::{AppendError, FetchPosition, Partition, Role};
 use crate::bucket_election::LostMarker;
@@ -34,6 +34,9 @@ pub enum LinkRole {
 pub(super) struct LinkState {
     role: AtomicU8,
     promotion_epoch: AtomicI32,
+    /// The [`Divergence`] of the last reversal. Without one the epoch is 0.
+    reversal_epoch: AtomicI32,
+    diverging_offset: AtomicI64,
     /// The last leader epoch in which this replica has found no mirrored transaction open.
     aborted_in_epoch: AtomicI32,
     /// The last leader epoch for which this replica has applied an ordered truncation.
@@ -95,14 +98,17 @@ impl Partition {
         LinkRole::ALL[usize::from(self.link.role.load(Ordering::Acquire))]
     }
 
-    pub(crate) fn set_link(&self, linked: Option<&LinkedTopic>) {
+    pub(crate) fn set_link(&self, linked: Option<&LinkedTopic>, divergence: Option<Divergence>) {
         let role = linked.map_or(LinkRole::Unlinked, |linked| LinkRole::of(&linked.state));
         if role == LinkRole::Unlinked && self.link_role() == role {
             return;
         }
 
         let epoch = linked.and_then(|linked| linked.promotion).map_or(0, |promotion| promotion.epoch);
+        let divergence = divergence.unwrap_or_default();
         let locked = self.role.lock();
+        self.link.diverging_offset.store(divergence.offset, Ordering::Relaxed);
+        self.link.reversal_epoch.store(divergence.epoch, Ordering::Relaxed);
         self.link.promotion_epoch.store(epoch, Ordering::Relaxed);
         self.link.role.store(role as u8, Ordering::Release);
         drop(locked);
@@ -247,17 +253,26 @@ impl Partition {
         }
     }
 
-    /// OffsetForLeaderEpoch for a client, whose epoch may be one of the source's. All of those end at the promotion
-    /// offset, and none ends on a mirror.
+    /// OffsetForLeaderEpoch for a client, whose epoch may be one of the other cluster's. An epoch from before the last
+    /// change of sides ends where the clusters have diverged. The client of any other has read only what the source has.
     pub(super) fn end_offset_for_foreign_epoch(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        const NEVER: Offset = Offset(i64::MAX);
         planted!(AnswerWithLocalEpochs => return None);
-        match self.link_role() {
-            _ if epoch.is_none() => None,
-            LinkRole::Unlinked => None,
-            LinkRole::Mirror | LinkRole::Frozen => Some(Offset(i64::MAX)),
-            _ if epoch.0 >= self.link.promotion_epoch.load(Ordering::Relaxed) => None,
-            _ => Some(self.log().promotion_offset().unwrap_or(Offset(i64::MAX))),
+        let role = self.link_role();
+        if epoch.is_none() || role == LinkRole::Unlinked {
+            return None;
         }
+
+        let end = match self.link.promotion_epoch.load(Ordering::Relaxed) - epoch.0 {
+            _ if role.is_mirror() => NEVER,
+            ..=0 => return None,
+            1..=REVERSAL_EPOCH_GAP => NEVER,
+            _ => self.log().promotion_offset().unwrap_or(NEVER),
+        };
+
+        let is_before_reversal = epoch.0 < self.link.reversal_epoch.load(Ordering::Relaxed);
+        let diverging_offset = Offset(self.link.diverging_offset.load(Ordering::Relaxed));
+        Some(if is_before_reversal { end.min(diverging_offset) } else { end })
     }
 
     pub(super) fn is_failing_over(&self) -> bool {
@@ -266,6 +281,10 @@ impl Partition {
 
     pub(crate) fn is_truncated_for(&self, epoch: LeaderEpoch) -> bool {
         self.link.truncated_in_epoch.load(Ordering::Acquire) == epoch.0
+    }
+
+    pub(crate) fn note_truncated_for(&self, epoch: LeaderEpoch) {
+        self.link.truncated_in_epoch.store(epoch.0, Ordering::Release);
     }
 
     /// Whether this replica leads, and every replica that could be elected has exactly its log.
@@ -277,11 +296,13 @@ impl Partition {
     }
 
     /// Applies a truncation to a replica that is elected in `epoch`, and follows nobody until this has succeeded. Nothing
-    /// is appended while the order stands, so a repetition does no harm. The future must be awaited.
+    /// is appended while the order stands, so a repetition does no harm. A log that cannot be truncated restarts at
+    /// `tiered_end`, if the bucket has the records before that. The future must be awaited.
     pub(crate) async fn truncate_as_ordered(
         &self,
         epoch: LeaderEpoch,
         order: Option<Truncation>,
+        tiered_end: Option<TieredState>,
     ) -> Result<(), String> {
         let position = self.position(epoch).ok_or("its log is offline, or another truncation has not ended")?;
         let log = self.log();
@@ -292,11 +313,10 @@ impl Partition {
             Some(Truncation::RestartAt(offset)) => (position.from < Offset(offset)).then_some(Offset(offset)),
         };
 
-        if let Some(cut) = cut {
-            self.remove_ordered(&position, cut, order).await?;
+        match cut {
+            Some(cut) => self.remove_ordered(&position, cut, order, tiered_end).await,
+            None => Ok(()),
         }
-        self.link.truncated_in_epoch.store(epoch.0, Ordering::Release);
-        Ok(())
     }
 
     async fn remove_ordered(
@@ -304,6 +324,7 @@ impl Partition {
         position: &FetchPosition,
         cut: Offset,
         order: Option<Truncation>,
+        tiered_end: Option<TieredState>,
     ) -> Result<(), String> {
         let log = self.begin_truncation(position).map_err(|error| error.to_string())?;
         if cut < position.from || matches!(order, Some(Truncation::RestartAt(_))) {
@@ -316,9 +337,10 @@ impl Partition {
         };
         let truncated = match (truncated, order) {
             // The source has all records, so they are copied again.
-            (Err(TruncateError::ResetRequired), None | Some(Truncation::To(_))) => {
-                self.set_log_aside(&log, Offset::ZERO).await
-            }
+            (Err(TruncateError::ResetRequired), None | Some(Truncation::To(_))) => match tiered_end {
+                Some(state) => log.reset_to_tiered(state, true).await.unwrap_or(Err(TruncateError::Offline)),
+                None => self.set_log_aside(&log, Offset::ZERO).await,
+            },
             (truncated, _) => truncated,
         };
         self.end_truncation(truncated).map_err(|error| error.to_string())

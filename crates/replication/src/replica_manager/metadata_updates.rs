@@ -198,7 +198,8 @@ impl Replicas {
         let now = self.env.clock.now();
         self.load_reporter.track(&partition, wanted, self.node_id, now);
         let linked = image.operations.linked_topic(topic.id);
-        partition.set_link(linked.as_ref());
+        let divergence = linked.as_ref().and_then(|_| image.operations.link_divergence((topic.id, index)));
+        partition.set_link(linked.as_ref(), divergence);
 
         // A leader that has yet to truncate its log for a link follows nobody.
         let awaits_truncation = wanted.leader == Some(self.node_id)

@@ -2,11 +2,14 @@
 //! below it stay, since the log has no other copy of them.
 use std::sync::Arc;
 
+use record::Offset;
+use storage::producer_state::AbortedTransaction;
+
 use super::Uploader;
 use super::copy::{self, CopyPlan};
 use super::stored_source::StoredSource;
 use crate::error::TierError;
-use crate::format::{DiscardCause, Fit, Head, LogFacts, Purpose};
+use crate::format::{DiscardCause, EndState, Fit, Head, LogFacts, Purpose};
 use crate::head_writer::Edit;
 use crate::lookups::first_batch;
 use crate::source::Source;
@@ -21,7 +24,7 @@ impl Uploader {
             return self.commit(edit, source, &log).await;
         }
 
-        let (mut border, log_start) = (log.local_start, edit.head.log_start);
+        let mut border = log.local_start;
         let mut leads_up = log.start < border && log.purpose == Purpose::Tiered && edit.head.covers(border - 1);
         if leads_up {
             let epoch = log.epochs.epoch_for(border - 1);
@@ -36,27 +39,42 @@ impl Uploader {
             leads_up = last.is_some_and(|last| last.end == border && epoch.is_none_or(|epoch| epoch == last.epoch));
         }
         if leads_up {
-            let now_ms = tier.store_time_ms()?;
-            protect_unnamed_objects(&mut edit.head, now_ms);
-
-            // The object at the border is cut there. Its first part is written again, with the state at its new end.
-            let index = self.writer.unfold_to(&mut edit, border - 1, None).await?;
-            let entry = edit.head.entries[index];
-            let mut stored = StoredSource { tier: &tier, key, entry, footer: tier.footer(key, &entry).await? };
-            stored.footer.aborted.retain(|aborted| aborted.last_offset < border);
-            let open = source.aborted(border..border.next())?;
-            stored.footer.aborted.extend(open.iter().filter(|aborted| aborted.first_offset < border));
-            edit.head.discard_from(index, DiscardCause::Conflict, now_ms);
-            let mut state = copy::rebuild_state(source, &log, border).await?;
-            let offsets = entry.start()..border;
-            let plan = CopyPlan { offsets, at_least: border, state: Some(&mut state), skips_faults: false };
-            let copied = Box::pin(copy::copy(&mut self.writer, &edit, &stored, plan)).await?;
-            edit.head.append(&copied.entries, copied.last_batch, &state.epochs);
-            edit.head.discard_below(log_start, DiscardCause::Conflict, now_ms);
+            let aborted = source.aborted(border..border.next())?;
+            let state = copy::rebuild_state(source, &log, border).await?;
+            Box::pin(self.discard_from(&mut edit, border, &aborted, state)).await?;
         } else {
             self.discard_in_conflict(&mut edit, &log).await?;
         }
         self.commit(edit, source, &log).await
+    }
+
+    /// Discards the head's records from `border` on, where one of its batches ends. `aborted` has the aborted transactions
+    /// that span that offset. `state` is the one there, or at the start of the object that has it.
+    pub(super) async fn discard_from(
+        &mut self,
+        edit: &mut Edit,
+        border: Offset,
+        aborted: &[AbortedTransaction],
+        mut state: EndState,
+    ) -> Result<(), TierError> {
+        let (tier, key, log_start) = (self.writer.tier.clone(), self.writer.key, edit.head.log_start);
+        let now_ms = tier.store_time_ms()?;
+        protect_unnamed_objects(&mut edit.head, now_ms);
+
+        // The object at the border is cut there. Its first part is written again, with the state at its new end.
+        let index = self.writer.unfold_to(edit, border - 1, None).await?;
+        let entry = edit.head.entries[index];
+        let mut stored = StoredSource { tier: &tier, key, entry, footer: tier.footer(key, &entry).await? };
+        stored.footer.aborted.retain(|aborted| aborted.last_offset < border);
+        stored.footer.aborted.extend(aborted.iter().filter(|aborted| aborted.first_offset < border));
+        edit.head.discard_from(index, DiscardCause::Conflict, now_ms);
+
+        let offsets = entry.start()..border;
+        let plan = CopyPlan { offsets, at_least: border, state: Some(&mut state), skips_faults: false };
+        let copied = Box::pin(copy::copy(&mut self.writer, edit, &stored, plan)).await?;
+        edit.head.append(&copied.entries, copied.last_batch, &state.epochs);
+        edit.head.discard_below(log_start, DiscardCause::Conflict, now_ms);
+        Ok(())
     }
 
     /// Discards all records of the head, which then begins at the log's local start.

@@ -17,6 +17,7 @@ mod stored_source;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod truncation;
 mod unnamed_objects;
 
 use std::ops::Range;

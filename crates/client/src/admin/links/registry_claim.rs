@@ -28,14 +28,12 @@ pub async fn is_claimed(session: &Session) -> Result<bool, Error> {
     Ok(verdict.is_ok_and(|preview| !preview.warnings.is_empty()))
 }
 
-/// Claims the registry's topic. `skipped_ids` further ids count as given out, since the source may have used them.
-pub async fn claim(session: &Session, skipped_ids: i32) -> Result<(), Error> {
+/// Claims the registry's topic. After a failover, the controller skips the ids that the source may have given out.
+pub async fn claim(session: &Session) -> Result<(), Error> {
     let RegistryTopic { name, highest_ids, .. } = describe(session).await?;
-    if skipped_ids > 0 {
-        let highest_id = highest_ids.values().copied().max().unwrap_or(0);
-        run(session, RegistryOperation::RaiseFloor { id: highest_id.saturating_add(skipped_ids) }).await?;
-    }
-    run(session, RegistryOperation::Claim { topic: name, marks: highest_ids }).await
+    let operation = Operation::Registry(RegistryOperation::Claim { topic: name, marks: highest_ids });
+    let verdict = balancing::run(session, &operation).await?;
+    verdict.map(drop).map_err(|refusal| Error::new(refusal.reasons.join(" ")))
 }
 
 /// The topic has just got a new leader epoch, so the registry may be unable to read it for a moment.
@@ -48,9 +46,4 @@ async fn describe(session: &Session) -> Result<RegistryTopic, Error> {
             return described;
         }
     }
-}
-
-async fn run(session: &Session, operation: RegistryOperation) -> Result<(), Error> {
-    let verdict = balancing::run(session, &Operation::Registry(operation)).await?;
-    verdict.map(drop).map_err(|refusal| Error::new(refusal.reasons.join(" ")))
 }

@@ -65,6 +65,7 @@ pub async fn plan(
         truncations,
         source_id: first.topic_id,
         source_epoch: topic.linked.source_epoch,
+        promotion: None,
         since_ms: if keeps_records { topic.linked.since_ms } else { session.env.clock.wall_ms() },
         is_limited: first.is_limited,
     };

@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use env::collections::Collect;
 use private_api::links::{
-    DescribePromotedSide, LinkChange, LinkStatus, PromotedSide, TopicRepair, TopicState, TopicVersion, Truncation,
+    DescribePromotedSide, LinkChange, LinkStatus, PromotedSide, SourcePromotion, TopicRepair, TopicState, TopicVersion,
+    Truncation,
 };
 use record::TopicPartition;
 
@@ -59,6 +60,7 @@ pub async fn plan(
     for topic in &topics {
         let other = promoted[topic.name.as_str()];
         let mut truncations = BTreeMap::new();
+        let mut promotion = SourcePromotion { epoch: other.promotion_epoch, offsets: BTreeMap::new() };
         for (partition, id) in topic.partitions.iter().zip(partitions_of(topic)) {
             let log = bounds[&id].start..bounds[&id].end;
             let has_same_end = |replica: &i32| log_ends.get(&(id.clone(), *replica)) == Some(&log.end);
@@ -69,6 +71,7 @@ pub async fn plan(
             let (other_log_start, promotion_offset) = offsets.copied().unwrap_or((0, 0));
             if let Some(truncation) = choose_truncation(&log, can_grow, other_log_start, promotion_offset) {
                 truncations.insert(partition.index, truncation);
+                promotion.offsets.insert(partition.index, promotion_offset);
                 set_aside.extend(SetAside::of(&topic.name, partition.index, &log, truncation));
             }
         }
@@ -81,6 +84,7 @@ pub async fn plan(
             source_epoch: other.leader_epoch,
             since_ms: other.promoted_ms,
             is_limited: other.is_limited,
+            promotion: Some(promotion),
         });
     }
 

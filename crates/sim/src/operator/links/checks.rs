@@ -99,14 +99,6 @@ impl Scenario {
             .map_err(|why| Failure::new("the link has a problem without a fault", why))
     }
 
-    /// The link ends a conflict only while it mirrors, so the guide has the operator wait for that.
-    pub(super) async fn check_no_bucket_conflict(&mut self) -> Result<(), Failure> {
-        self.until_in_point().await?;
-        let has_none = |output: String| if output.contains("[bucket-conflict]") { Err(output) } else { Ok(()) };
-        within!(self, WAIT_MAX, self.attempt(self.standby(), "cluster health").await.or_else(has_none))
-            .map_err(|output| Failure::new("a reversed mirror stays in conflict with its bucket", output))
-    }
-
     pub(super) async fn compare_clusters(&mut self) -> Result<(), String> {
         let mirror = ClusterCopy::read(&mut self.client(self.standby())).await?;
         let source = ClusterCopy::read(&mut self.client(self.active)).await?;

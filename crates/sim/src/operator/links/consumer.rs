@@ -98,7 +98,7 @@ impl Consumer {
             return Ok(());
         }
         let lost_from = lost_tail_start(client, place)?;
-        if lost_from != Some(end) {
+        if lost_from != Some(end) && diverging_offset(client, place) != Some(end) {
             let details = format!(
                 "in {:?}, the epoch {leader_epoch} of {place} ends at {end}, below the position {position}, and a \
                  failover has lost the records from {lost_from:?} on",
@@ -121,4 +121,10 @@ fn lost_tail_start(client: &SiteClient, place: PartitionName) -> Result<Option<i
 
     let promotion = client.hosts.image().linked_topic_by_name(place.0).and_then(|(_, linked)| linked.promotion);
     Ok(promotion.filter(|it| it.is_failover).and(log.promotion_offset()).map(|offset| offset.0))
+}
+
+/// The offset at which a reversal has truncated a partition, so that the consumer may have read a lost tail there.
+fn diverging_offset(client: &SiteClient, place: PartitionName) -> Option<i64> {
+    let image = client.hosts.image();
+    Some(image.operations.link_divergence((image.topics.by_name(place.0)?.id, place.1))?.offset)
 }

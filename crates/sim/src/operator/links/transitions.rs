@@ -236,13 +236,11 @@ impl Scenario {
     }
 
     async fn reverse(&mut self) -> Result<(), Failure> {
-        // The former source may have uploaded what it now truncates, and its link must end that conflict.
-        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
         let faults = self.begin_faults(&Site::BOTH);
         self.change(self.standby(), &format!("link reverse {LINK} --yes")).await?;
         faults.until_over().await;
         self.history.state().lost_site = None;
-        if self.plan.has(Feature::Tiering) { self.check_no_bucket_conflict().await } else { Ok(()) }
+        Ok(())
     }
 
     async fn create_late_topic(&mut self) -> Result<(), Failure> {

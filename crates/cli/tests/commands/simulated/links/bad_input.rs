@@ -104,7 +104,7 @@ fn a_link_with_only_a_consumer_s_permissions_mirrors_but_promises_no_atomic_fail
         standby.expect("link failover dr", 0, "Transactions may tear").await.expect(0, "run `ottla schema claim`");
         assert_eq!(standby.offsets("readers").await, json!([1]));
         standby.ok("schema claim").await;
-        assert_eq!(standby.register("Parcel").await, 2);
+        assert_eq!(standby.register("Parcel").await, 1_000_002);
     });
 }
 
@@ -234,20 +234,23 @@ fn a_wrong_address_or_another_cluster_is_named_and_changes_no_mirror() {
 fn a_replaced_topic_stops_its_mirror_until_a_repair_copies_it_again() {
     with_sites(1, &[], async |source, standby| {
         source.ok("topic create orders -p 1").await;
-        source.write("orders", 0, "first-life").await;
-        source.ok("group seek readers --to 1 --topic orders").await;
+        source.write("orders", 0, "a").await;
         standby.create_link().await;
         standby.expect("link repair dr orders", 1, "has not stopped").await;
         standby.ok("link repair dr orders --copy-again").await;
+
+        source.write("orders", 0, "first-life").await;
+        source.ok("group seek readers --to 1 --topic orders").await;
         assert_mirrored(&source, &standby, "orders").await;
+        assert!(!has_set_aside(&standby.hosts[&1], b"first-life"));
 
         source.ok("topic delete orders").await;
         fill(&source).await;
         standby.until_finding("mirror-stopped", &["ottla link repair dr orders"]).await;
         standby.expect("link verify dr", 1, "mirrors the topic id").await;
         standby.expect("link status dr --wait 60s", 12, "has stopped").await;
-        standby.expect("link repair dr orders --dry-run", 0, "1 record of 1 partition").await;
-        assert_eq!(standby.records("orders").await, "0@0:first-life");
+        standby.expect("link repair dr orders --dry-run", 0, "2 records of 1 partition").await;
+        assert_eq!(standby.records("orders").await, "0@0:a 0@1:first-life");
 
         expect_set_aside();
         standby.ok("link repair dr orders").await;

@@ -7,6 +7,7 @@ use env::Disk;
 use env::sim::{Host, World};
 use serde_json::{Value, json};
 use sim_cluster::{DATA, LINK_CONFIG_DIR};
+use tier::simulated_store::SimulatedStore;
 
 use crate::harness::row;
 use crate::simulated::cluster::{Cluster, simulate};
@@ -23,13 +24,34 @@ pub fn with_sites(
     simulate(async move |world| {
         let (east, west) =
             tokio::join!(start_site(&world, "east", brokers, keys), start_site(&world, "west", brokers, keys));
-        east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
-        west.write_link_file("dr", &format!("bootstrap.servers={}", east.address())).await;
+        write_link_files(&east, &west).await;
         test(east, west).await;
     });
 }
 
+/// Like [`with_sites`] with three brokers each. `east` has a bucket, to which it uploads within seconds.
+pub fn with_tiered_sites(test: impl AsyncFnOnce(Cluster, Cluster, SimulatedStore) + Send + 'static) {
+    simulate(async move |world| {
+        let east = site(&world, "east", 3, &["ottla.tier.lag.max.ms=2000"]);
+        let store = east.add_store().await;
+        let ((), west) = tokio::join!(east.start(1..=3), start_site(&world, "west", 3, &[]));
+        write_link_files(&east, &west).await;
+        test(east, west, store).await;
+    });
+}
+
+async fn write_link_files(east: &Cluster, west: &Cluster) {
+    east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
+    west.write_link_file("dr", &format!("bootstrap.servers={}", east.address())).await;
+}
+
 pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
+    let cluster = site(world, name, brokers, keys);
+    cluster.start(1..=brokers).await;
+    cluster
+}
+
+fn site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
     let mut nodes = sim_cluster::Cluster::named(world, name, brokers, brokers);
     nodes.base_keys = vec![format!("ottla.link.config.dir={LINK_CONFIG_DIR}"), "ottla.balance.after.ms=-1".to_owned()];
     nodes.base_keys.push("ottla.registry.listener=0.0.0.0:8081".to_owned());
@@ -40,10 +62,7 @@ pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &
         .base_keys
         .extend(["transaction.state.log.min.isr=1".to_owned(), format!("default.replication.factor={brokers}")]);
     nodes.base_keys.extend(keys.iter().map(|key| (*key).to_owned()));
-
-    let cluster = Cluster::of(nodes);
-    cluster.start(1..=brokers).await;
-    cluster
+    Cluster::of(nodes)
 }
 
 /// Drops all packets between two clusters, until the world is healed.
@@ -84,7 +103,7 @@ impl Cluster {
         format!("{}:9092", self.hosts[&self.bootstrap.get()].ip())
     }
 
-    fn session(&self) -> Session {
+    pub fn session(&self) -> Session {
         Session::new(self.env.clone(), Address::parse_list(&self.address()).unwrap(), ConnectionOptions::default())
     }
 
@@ -99,10 +118,10 @@ impl Cluster {
         self.send(&mut producer, words).await;
     }
 
-    /// Writes to partition 0 in a transaction, which stays open.
+    /// Writes to partition 0 in a transaction, which stays open. The first key or value names its producer.
     pub async fn begin_transaction(&self, topic: &str, words: &str) -> Producer {
         let config = ProducerConfig { partition: Some(0), ..ProducerConfig::default() };
-        let (topic, id) = (topic.to_owned(), format!("writer of {words}"));
+        let (topic, id) = (topic.to_owned(), format!("writer of {}", words.split('=').next().unwrap()));
         let opened = Producer::open_transactional(self.session(), topic, config, id, TransactionVersion::V2);
         let mut producer = opened.await.unwrap();
         self.send(&mut producer, words).await;

@@ -1,0 +1,259 @@
+//! Tests that the records which a link has truncated never return, and that no reader skips those which take their offsets.
+use protocol::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::offset_for_leader_epoch_request::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use serde_json::json;
+use sim_cluster::fault_errors;
+
+use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use crate::simulated::cluster::Cluster;
+
+const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
+
+/// Leaves `east` with the records `a b` and a lost tail, and `west` promoted at offset 2.
+async fn lose_tail(east: &Cluster, west: &Cluster, configs: &str) {
+    east.ok(format!("topic create orders -p 1 {configs}").trim_end()).await;
+    east.write("orders", 0, "k=a l=b").await;
+    west.create_link().await;
+
+    disconnect(east, west);
+    east.write("orders", 0, "k=lost l=lost m=lost").await;
+    east.sleep(20).await;
+    west.ok("link failover dr").await;
+    east.world.heal();
+    expect_set_aside();
+}
+
+/// Cuts the power of all brokers, so that the next election compares their logs and consults the bucket.
+async fn restart(cluster: &Cluster) {
+    fault_errors::OUTAGE.expect();
+    for id in cluster.hosts.keys() {
+        cluster.kill(*id).await;
+    }
+    cluster.start(cluster.hosts.keys().copied()).await;
+    cluster.sleep(30).await;
+}
+
+/// Returns the leader epoch of `orders-0`, and the offset at which a client is told that `epoch` has ended.
+async fn epochs(cluster: &Cluster, epoch: i32) -> (i32, i64) {
+    let session = cluster.session();
+    let metadata = session.metadata(client::Topics::All).await.unwrap();
+    let partition = &metadata.topics.iter().find(|topic| topic.name == "orders").unwrap().partitions[0];
+    let leader = session.client().broker(partition.leader, client::Purpose::General).await.unwrap();
+
+    let wanted = OffsetForLeaderPartition { leader_epoch: epoch, ..Default::default() };
+    let topic = OffsetForLeaderTopic { topic: "orders".to_owned(), partitions: vec![wanted], ..Default::default() };
+    let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let response = leader.call(&request).await.unwrap();
+    (partition.leader_epoch, response.topics[0].partitions[0].end_offset)
+}
+
+#[test]
+fn an_election_after_a_reversal_takes_no_lost_record_from_the_bucket() {
+    for configs in [TIERED, "--set cleanup.policy=compact"] {
+        with_tiered_sites(async move |east, west, _| {
+            lose_tail(&east, &west, configs).await;
+            east.ok("link reverse dr").await;
+            east.catch_up().await;
+
+            restart(&east).await;
+            assert_eq!(east.records("orders").await, "0@0:a 0@1:b");
+            west.write("orders", 0, "k=c").await;
+            assert_mirrored(&west, &east, "orders").await;
+        });
+    }
+}
+
+#[test]
+fn a_reversal_keeps_the_uploaded_records_below_a_lost_tail_that_has_left_the_disks() {
+    with_tiered_sites(async |east, west, _| {
+        east.ok(&format!("topic create orders -p 1 {TIERED} --set local.retention.ms=1000")).await;
+        east.write("orders", 0, "a b").await;
+        let mut open = east.begin_transaction("orders", "torn").await;
+        west.create_link().await;
+
+        disconnect(&east, &west);
+        open.commit_transaction().await.unwrap();
+        for _ in 0..3 {
+            east.write("orders", 0, "lost").await;
+            east.sleep(10).await;
+        }
+        west.ok("link failover dr").await;
+        west.write("orders", 0, "c").await;
+        east.world.heal();
+
+        expect_set_aside();
+        east.ok("link reverse dr").await;
+        east.ok("link pause dr").await;
+        assert!(east.run("consume orders --offset start -n 2").await.out.contains("a\nb"), "nothing is copied again");
+
+        // The transaction that east has committed is aborted, also for a reader of its bucket.
+        east.ok("link resume dr").await;
+        for _ in 0..3 {
+            west.write("orders", 0, "d").await;
+            east.sleep(10).await;
+            assert_mirrored(&west, &east, "orders").await;
+        }
+        restart(&east).await;
+        assert_eq!(east.records("orders").await, "0@0:a 0@1:b 0@4:c 0@5:d 0@6:d 0@7:d");
+    });
+}
+
+#[test]
+fn a_transaction_that_began_below_the_local_start_is_aborted_although_its_lost_marker_was_a_commit() {
+    with_tiered_sites(async |east, west, _| {
+        east.ok(&format!("topic create orders -p 1 {TIERED} --set local.retention.ms=25000")).await;
+        let mut open = east.begin_transaction("orders", "torn").await;
+        west.create_link().await;
+        east.sleep(20).await;
+        east.write("orders", 0, "a").await;
+        west.catch_up().await;
+
+        disconnect(&east, &west);
+        open.commit_transaction().await.unwrap();
+        east.sleep(12).await;
+        west.ok("link failover dr").await;
+        east.world.heal();
+
+        expect_set_aside();
+        east.ok("link reverse dr").await;
+        assert_mirrored(&west, &east, "orders").await;
+        assert_eq!(east.records("orders").await, "0@1:a");
+    });
+}
+
+#[test]
+fn a_reversal_waits_for_its_bucket_and_a_failover_meanwhile_lowers_the_groups() {
+    for keeps_latest in [false, true] {
+        with_tiered_sites(async move |east, west, store| {
+            lose_tail(&east, &west, TIERED).await;
+            east.ok("group seek readers --to end --topic orders").await;
+            east.sleep(10).await;
+
+            store.set_down(true);
+            east.run("link reverse dr").await;
+            east.sleep(60).await;
+            east.until_finding("link-behind", &["orders-0", "its bucket must be truncated first"]).await;
+            disconnect(&east, &west);
+            east.run("link failover dr --wait 1s").await;
+
+            if keeps_latest {
+                // The truncation is given up before it has begun, so the offset is still that of the end.
+                east.ok("link failover dr --latest").await;
+                assert_eq!(east.offsets("readers").await, json!([5]));
+            } else {
+                store.set_down(false);
+                east.ok("link failover dr").await;
+                assert_eq!(east.offsets("readers").await, json!([2]));
+                assert_eq!(east.records("orders").await, "0@0:a 0@1:b");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_consumer_goes_back_only_if_it_may_have_read_the_lost_tail() {
+    with_sites(1, &[], async |east, west| {
+        lose_tail(&east, &west, "").await;
+        west.write("orders", 0, "c d e f").await;
+        let (old_epoch, _) = epochs(&east, 0).await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+
+        let (mirror_epoch, _) = epochs(&east, 0).await;
+        for cluster in [&east, &west] {
+            assert_eq!(epochs(cluster, old_epoch).await.1, 2);
+            assert_eq!(epochs(cluster, mirror_epoch).await.1, i64::MAX);
+        }
+
+        // A consumer may sleep until east is the source again.
+        east.ok(&format!("link switchover dr --source-bootstrap-server {}", west.address())).await;
+        assert_eq!((epochs(&east, old_epoch).await.1, epochs(&east, mirror_epoch).await.1), (2, 6));
+    });
+}
+
+#[test]
+fn a_share_group_gets_the_records_that_replace_a_lost_tail() {
+    with_sites(3, &["share.coordinator.state.topic.num.partitions=2"], async |east, west| {
+        lose_tail(&east, &west, "").await;
+        let partitions = vec![AlterShareGroupOffsetsRequestPartition { start_offset: 5, ..Default::default() }];
+        let topic =
+            AlterShareGroupOffsetsRequestTopic { topic_name: "orders".into(), partitions, ..Default::default() };
+        let request =
+            AlterShareGroupOffsetsRequest { group_id: "workers".into(), topics: vec![topic], ..Default::default() };
+        let coordinator = east.session().client().coordinator("workers").await.unwrap().unwrap();
+        assert_eq!(coordinator.call(&request).await.unwrap().error_code, 0);
+        assert_eq!(east.offsets("workers").await, json!([5]));
+
+        west.write("orders", 0, "c d e f").await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+        assert_eq!(east.offsets("workers").await, json!([2]));
+    });
+}
+
+#[test]
+fn a_replica_that_has_missed_the_end_of_a_drill_does_not_bring_its_records_back() {
+    with_sites(3, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a").await;
+        west.create_link().await;
+        west.ok("link drill start dr").await;
+        west.write("orders", 0, "drill drill").await;
+        west.sleep(10).await;
+
+        west.stop(3).await;
+        west.ok("link drill stop dr").await;
+        fault_errors::OUTAGE.expect();
+        west.kill(1).await;
+        west.kill(2).await;
+        west.start(1..=3).await;
+        west.sleep(30).await;
+
+        assert_mirrored(&east, &west, "orders").await;
+        west.ok("link failover dr").await;
+        assert_eq!(west.records("orders").await, "0@0:a");
+    });
+}
+
+#[test]
+fn no_schema_id_is_given_out_twice_although_two_failovers_have_lost_all_new_ones() {
+    with_sites(1, &[], async |east, west| {
+        assert_eq!(east.register("Letter").await, 1);
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+
+        disconnect(&east, &west);
+        let lost = west.register("Parcel").await;
+        east.ok("link failover dr").await;
+        assert!(east.register("Stamp").await > lost);
+    });
+}
+
+#[test]
+fn a_mirror_stops_if_it_may_have_missed_the_abort_of_its_open_transaction() {
+    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |east, west| {
+        let configs = "cleanup.policy=compact segment.ms=1000 delete.retention.ms=1000 min.cleanable.dirty.ratio=0";
+        east.ok(&format!("topic create prices -p 1 --set {}", configs.replace(' ', " --set "))).await;
+        let producer = east.begin_transaction("prices", "a=aborted").await;
+        west.create_link().await;
+        west.ok("link pause dr").await;
+
+        // Compaction removes the aborted record, and its marker once the producer has written again.
+        producer.abort_transaction().await.unwrap();
+        east.begin_transaction("prices", "a=committed").await.commit_transaction().await.unwrap();
+        for _ in 0..12 {
+            east.write("prices", 0, "c=filler").await;
+            east.sleep(3).await;
+        }
+
+        west.ok("link resume dr").await;
+        west.until_finding("mirror-stopped", &["prices"]).await;
+        assert!(!west.records("prices").await.contains("aborted"));
+    });
+}
