@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::Instant;
 use env::collections::Collect;
 use metadata::Image;
 use planted_bugs::planted;
@@ -20,6 +21,8 @@ use crate::context::reserved_id;
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
 const IDLE_POLL: Duration = Duration::from_secs(2);
+/// While neither cluster changes, the leaders are asked about their mirrors only this often.
+const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The stored offsets are read again after this time, since an unclean election may have lost some.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -41,10 +44,18 @@ impl Coordinator {
             let mut store = self.open_store().await;
             let reload_at = context.now() + RELOAD_INTERVAL;
 
-            let mut poll = POLL_MIN;
+            let (mut poll, mut last_round) = (POLL_MIN, None);
             while context.now() < reload_at {
                 let revision = context.revision();
-                let is_waiting = match Box::pin(self.run_round(&mut store)).await {
+                let idle_since = last_round.filter(|(seen, _)| *seen == revision).map(|(_, began_at)| began_at);
+                let outcome = match idle_since.and_then(|since| self.take_repeated_point(since)) {
+                    Some(repeated) => Box::pin(self.commit_again(&mut store, repeated)).await.map(|()| false),
+                    None => {
+                        last_round = Some((revision, context.now()));
+                        Box::pin(self.run_round(&mut store)).await
+                    }
+                };
+                let is_waiting = match outcome {
                     Ok(is_waiting) => is_waiting,
                     Err(reason) => {
                         self.note_obstacle(format!("its offsets cannot be committed: {reason}"));
@@ -71,6 +82,38 @@ impl Coordinator {
             poll = (poll * 2).min(IDLE_POLL * 2);
             self.context().sleep(poll).await;
         }
+    }
+
+    /// Returns the committed point with a later time, if the source has not changed since, and the reports of the round that
+    /// began at `reported_at` have left nothing to do. The metadata must be that of the same round.
+    fn take_repeated_point(&self, reported_at: Instant) -> Option<CommittedPoint> {
+        let mut state = self.state.lock();
+        let committed = state.committed.clone()?;
+        let is_recent = self.context().now().since(reported_at) < IDLE_REPORT_INTERVAL;
+        let is_awaited = state.asked_at.is_some_and(|at| at >= reported_at);
+        let has_all_topics = state.reports.keys().eq(&committed.inside);
+        if !is_recent || is_awaited || !has_all_topics || state.obstacle.is_some() || state.waiting_since.is_some() {
+            return None;
+        }
+
+        let point = state.pending.back()?.point.clone();
+        if point.reading != committed.point.reading || point.log_starts != committed.point.log_starts {
+            return None;
+        }
+        state.pending.clear();
+        Some(CommittedPoint { point, inside: committed.inside.clone(), reports: committed.reports.clone() })
+    }
+
+    async fn commit_again(&self, store: &mut Store, repeated: CommittedPoint) -> Result<(), String> {
+        let stored = self.state.lock().stored.clone().expect("the store is open");
+        let stored = StoredPoint { taken_ms: Some(repeated.point.taken_ms), ..StoredPoint::clone(&stored) };
+        store.commit_time(&stored).await?;
+
+        let mut state = self.state.lock();
+        (state.stored, state.written_offsets) = (Some(Arc::new(stored)), 1);
+        state.committed = Some(Arc::new(repeated));
+        self.point_committed.notify_waiters();
+        Ok(())
     }
 
     /// Returns whether something waits for the mirrors.

@@ -104,9 +104,13 @@ impl StoredPoint {
         let mut offsets: GroupOffsets =
             self.topics.iter().map(|(name, topic)| (name.clone(), of_topic(topic))).collect_map();
 
-        let header = (self.taken_ms.unwrap_or(0), self.drill_id.to_string());
-        offsets.insert(TRANSACTION_STATE_TOPIC.to_owned(), [(0, header)].into());
+        offsets.insert(TRANSACTION_STATE_TOPIC.to_owned(), [(0, self.header())].into());
         offsets
+    }
+
+    /// The offset and the metadata that stand for the time and the drill.
+    pub fn header(&self) -> (i64, String) {
+        (self.taken_ms.unwrap_or(0), self.drill_id.to_string())
     }
 
     pub fn from_offsets(offsets: &GroupOffsets) -> StoredPoint {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_services::channels::broker_channel::Purpose;
 use coordinator::transaction::{Partitions, Producer, TransactionRequest, TransactionState};
 use env::collections::Collect;
-use metadata::GROUP_METADATA_TOPIC;
+use metadata::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
 use private_api::links::{CommitLinkOffsets, GroupOffsets, ReadLinkOffsets};
 use protocol::ErrorCode;
 use record::BrokerId;
@@ -70,6 +70,14 @@ impl Store {
         }
         self.groups.extend(wanted);
         Ok(count)
+    }
+
+    /// Stores a point that differs from the stored one only by its time.
+    pub async fn commit_time(&mut self, point: &StoredPoint) -> Result<(), String> {
+        let (id, topic) = (reserved_id(&self.source.name), TRANSACTION_STATE_TOPIC.to_owned());
+        self.write(vec![(&id, &topic, 0, point.header())]).await?;
+        self.groups.entry(id).or_default().insert(topic, [(0, point.header())].into());
+        Ok(())
     }
 
     async fn write(&self, changes: Vec<Change<'_>>) -> Result<(), String> {
