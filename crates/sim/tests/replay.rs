@@ -55,7 +55,10 @@ fn a_seed_with_a_mistake_gives_the_same_trace() {
 
 #[test]
 fn a_seed_with_a_link_gives_the_same_trace() {
-    assert_repeats("links-seed", &["--transitions", "0", "--features", "--calm", "--shape", "plain"]);
+    assert_repeats(
+        "links-seed",
+        &["--transitions", "1", "--only", "failover", "--features", "--calm", "--shape", "plain"],
+    );
 }
 
 #[test]
