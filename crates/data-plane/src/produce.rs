@@ -317,7 +317,8 @@ fn add_current_leader(
     partition: &Partition,
     endpoints: &mut Vec<NodeEndpoint>,
 ) {
-    if call.version < 10 || response.error_code != ErrorCode::NotLeaderOrFollower.code() {
+    let is_wrong_leader = response.error_code == ErrorCode::NotLeaderOrFollower.code();
+    if call.version < 10 || !is_wrong_leader || !partition.may_hint_leader(record::LeaderEpoch::NONE) {
         return;
     }
     let (leader_id, leader_epoch) = call.leader_by_replica(partition);

@@ -322,7 +322,9 @@ impl PartitionFetch {
             (data.high_watermark, data.log_start_offset) = (ends.high_watermark.0, ends.log_start.0);
         }
         let wrong_leader = matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
-        if let (true, 16.., Ok(partition)) = (wrong_leader, call.version, &self.partition) {
+        if let (true, 16.., Ok(partition)) = (wrong_leader, call.version, &self.partition)
+            && partition.may_hint_leader(LeaderEpoch(self.request.current_leader_epoch))
+        {
             let (leader_id, leader_epoch) = call.leader_by_replica(partition);
             data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
             let named = endpoints.iter().map(|endpoint| endpoint.node_id);

@@ -275,6 +275,13 @@ impl Partition {
         Some(if is_before_reversal { end.min(diverging_offset) } else { end })
     }
 
+    /// Whether an error may name the leader to a client that knows this epoch (KIP-951). A client that comes from a link's
+    /// source may still have that cluster's leaders. librdkafka applies them again with each hint, and can then stall.
+    pub fn may_hint_leader(&self, known: LeaderEpoch) -> bool {
+        let is_local_epoch = known.is_none() || known.0 >= self.link.promotion_epoch.load(Ordering::Relaxed);
+        is_local_epoch && !self.link_role().is_mirror()
+    }
+
     pub(super) fn is_failing_over(&self) -> bool {
         self.link_role() == LinkRole::Frozen && self.log().provisional_from().is_some()
     }

@@ -1,9 +1,10 @@
 //! Tests the move from one cluster to another: `check`, `create`, `alter`, `status`, `verify`, `promote` and `delete`.
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use serde_json::json;
 
 use super::sites::{AUTHORIZER, assert_mirrored, with_sites};
 use crate::harness::row;
-use crate::simulated::cluster::User;
+use crate::simulated::cluster::{Cluster, User};
 
 #[test]
 fn a_migration_keeps_offsets_groups_configs_acls_and_schema_ids() {
@@ -187,4 +188,34 @@ fn compacted_topics_are_equal_if_each_key_has_the_same_last_value() {
         new.catch_up().await;
         assert_eq!(new.json("link verify dr --deep").await["keys"], 4);
     });
+}
+
+#[test]
+fn no_error_names_a_leader_to_a_client_that_may_still_know_the_source_s() {
+    with_sites(3, &[], async |source, target| {
+        source.ok("topic create orders -p 1").await;
+        target.create_link().await;
+        assert_eq!(hinted_leader(&target, None).await, -1);
+
+        target.ok("link promote dr").await;
+        assert_eq!(hinted_leader(&target, Some(0)).await, -1);
+        assert_eq!(hinted_leader(&target, None).await, target.json("partition list orders").await[0]["leader"]);
+    });
+}
+
+/// Sends a consumer's Fetch to a follower, with the given leader epoch or the current one.
+async fn hinted_leader(cluster: &Cluster, leader_epoch: Option<i32>) -> i32 {
+    let session = cluster.session();
+    let metadata = session.metadata(client::Topics::All).await.unwrap();
+    let topic = metadata.topics.iter().find(|topic| topic.name == "orders").unwrap();
+    let follower = session.client().broker(topic.partitions[0].leader % 3 + 1, client::Purpose::General).await.unwrap();
+
+    let current_leader_epoch = leader_epoch.unwrap_or(topic.partitions[0].leader_epoch);
+    let partitions = vec![FetchPartition { current_leader_epoch, ..Default::default() }];
+    let topics = vec![FetchTopic { topic_id: topic.id, partitions, ..Default::default() }];
+    let response = follower.call(&FetchRequest { topics, ..Default::default() }).await.unwrap();
+
+    let partition = &response.responses[0].partitions[0];
+    assert_ne!(partition.error_code, 0);
+    partition.current_leader.leader_id
 }
