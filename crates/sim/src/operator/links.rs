@@ -19,6 +19,7 @@ mod processor;
 mod producer;
 mod schema_writer;
 mod setup;
+mod share_group;
 mod site_client;
 mod standby_readers;
 mod transitions;
@@ -50,6 +51,8 @@ const MIXED: PartitionName = BUSY[1];
 /// The input of the first processor, which may purge it as Kafka Streams purges a repartition topic.
 const INPUT: PartitionName = PartitionName(ARCHIVE, 0);
 const OUTPUTS: [PartitionName; 2] = [PartitionName(MISHANDLED[0], 0), PartitionName(MISHANDLED[0], 1)];
+/// Each cluster may have an Iceberg table of this topic.
+const TABLE: &str = OUTPUTS[0].0;
 /// The topic of this partition is created while the link exists, or never.
 const LATE: PartitionName = PartitionName(SPECIAL, 0);
 const PLACES: [PartitionName; 9] = [PLAIN, MIXED, INPUT, TRANSACTIONAL, OUTPUTS[0], OUTPUTS[1], COMPACTED, IDLE, LATE];

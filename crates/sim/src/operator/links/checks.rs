@@ -11,7 +11,7 @@ use super::producer::PLAIN_GROUP;
 use super::schema_writer::check_schema;
 use super::site_client::SiteClient;
 use super::standby_readers::IDLE_GROUP;
-use super::{INPUT, LATE, LINK, PLACES, PLAIN, Scenario, Site, WAIT_MAX};
+use super::{INPUT, LATE, LINK, PLACES, PLAIN, Scenario, Site, TABLE, WAIT_MAX};
 use crate::operator::write_history::{COMPACTED, IDLE, PartitionName};
 use crate::operator::{Failure, within};
 
@@ -88,6 +88,9 @@ impl Scenario {
         self.pause_applications().await?;
         for site in Site::BOTH {
             self.operators[site as usize].until_healthy().await?;
+            if self.plan.has_tables() {
+                self.command(site, &format!("table flush {TABLE}")).await?;
+            }
             within!(self, WAIT_MAX, self.attempt(site, "cluster health").await.or_else(excuse_set_aside))
                 .map_err(|output| Failure::new("health fails without a fault", format!("{site:?}: {output}")))?;
             self.operators[site as usize].compare_replicas()?;

@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 
 use super::plan::Feature;
 use super::site_client::link_coordinator;
-use super::{Scenario, Site};
-use crate::operator::EventLog;
+use super::{PLACES, Scenario, Site, WAIT_MAX};
 use crate::operator::hosts::Hosts;
 use crate::operator::incident_fault_selection::StopMethod;
 use crate::operator::move_monitor::partition_in;
+use crate::operator::{EventLog, cli_commands};
 
 /// A fault that waits for a change of the metadata strikes after this time at the latest.
 const TRIGGER_MAX: Duration = Duration::from_secs(4);
@@ -59,6 +59,9 @@ impl Scenario {
         for &site in sites {
             let store = self.stores.get(site as usize).cloned();
             running.spawn(&self.world.clone(), self.injector().disturb_cluster(site, store));
+            if self.plan.has(Feature::Moves) {
+                running.spawn(&self.world.clone(), self.injector().move_replica(site));
+            }
         }
         if sites.len() == Site::BOTH.len() {
             let network = self.network();
@@ -209,6 +212,31 @@ impl Injector {
                 _ => self.isolate(&hosts, &on_machine, details).await,
             }
         }
+    }
+
+    /// Takes a replica from a partition, and gives it a new one that must copy the log.
+    async fn move_replica(mut self, site: Site) {
+        let (hosts, place) = (self.hosts[site as usize].clone(), *self.chance.pick(&PLACES));
+        self.until_trigger().await;
+        let Some(partition) = partition_in(&hosts.image(), place).cloned() else { return };
+
+        let mut replicas: Vec<String> = partition.replicas.iter().map(ToString::to_string).collect();
+        let first = self.chance.index(replicas.len());
+        replicas.rotate_left(first);
+        self.note("a partition moves", format!("{site:?}, {place}"));
+        hosts.monitor.allow_resizing(place);
+
+        for target in [replicas[1..].join(","), replicas.join(",")] {
+            let line = format!("ottla partition move {} -p {} --to {target} --force --yes", place.0, place.1);
+            let deadline = self.world.now() + WAIT_MAX;
+            while self.world.now() < deadline && !self.succeeds(&hosts, &line).await {
+                self.pause(200..1_000).await;
+            }
+        }
+    }
+
+    async fn succeeds(&self, hosts: &Hosts, line: &str) -> bool {
+        !hosts.bootstrap_servers().is_empty() && cli_commands::run(&self.world, hosts, line).await.is_ok()
     }
 
     /// Draws any node, and the coordinator of the link more often than the others.

@@ -31,11 +31,17 @@ pub enum Feature {
     Distance,
     /// The source gets a further topic during a transition, and transactions write to it.
     LateTopic,
+    /// Beside the faults, a partition loses a replica and gets it back.
+    Moves,
     /// A processor deletes the input that it has committed.
     Purging,
     /// The link has a rate limit.
     Rate,
     Registry,
+    /// A share group of the former source is at the end of a lost tail.
+    ShareGroups,
+    /// With tiering, each cluster has an Iceberg table of one topic.
+    Tables,
     /// Each cluster has a bucket, and records leave its disks within seconds.
     Tiering,
 }
@@ -84,6 +90,10 @@ impl Options {
 }
 
 impl Plan {
+    pub fn has_tables(&self) -> bool {
+        self.has(Feature::Tables) && self.has(Feature::Tiering)
+    }
+
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
     }

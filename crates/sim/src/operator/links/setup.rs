@@ -71,6 +71,7 @@ impl Scenario {
         let hosts = self.hosts(site).clone();
         hosts.configure("offsets.topic.num.partitions", COORDINATORS);
         hosts.configure("transaction.state.log.num.partitions", COORDINATORS);
+        hosts.configure("share.coordinator.state.topic.num.partitions", COORDINATORS);
         hosts.configure("ottla.link.config.dir", LINK_CONFIG_DIR);
 
         let mut properties = format!("bootstrap.servers={}\n", self.hosts(site.other()).all_addresses());

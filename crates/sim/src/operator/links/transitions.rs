@@ -7,7 +7,7 @@ use private_api::links::{Phase, TopicState};
 use super::faults::{short_span, stop_nodes};
 use super::history::Survival;
 use super::plan::{Feature, Transition};
-use super::{LATE, LINK, Scenario, Site, WAIT_MAX};
+use super::{LATE, LINK, Scenario, Site, TABLE, WAIT_MAX};
 use crate::operator::incident_fault_selection::{Backup, ReturnDisk, StopMethod};
 use crate::operator::{Failure, within};
 
@@ -25,7 +25,13 @@ impl Scenario {
         self.history.state().standby = Some(self.standby());
         self.change(self.standby(), &line).await?;
         faults.until_over().await;
-        self.until_in_point().await
+        self.until_in_point().await?;
+
+        for site in Site::BOTH.into_iter().filter(|_| self.plan.has_tables()) {
+            self.command(site, &format!("config set topic {TABLE} ottla.table=raw ottla.table.commit.ms=2000 --yes"))
+                .await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn make_transition(&mut self, transition: Transition) -> Result<(), Failure> {
@@ -236,11 +242,16 @@ impl Scenario {
     }
 
     async fn reverse(&mut self) -> Result<(), Failure> {
+        let has_share_group = self.plan.has(Feature::ShareGroups);
+        if has_share_group {
+            self.acknowledge_all().await?;
+        }
+
         let faults = self.begin_faults(&Site::BOTH);
         self.change(self.standby(), &format!("link reverse {LINK} --yes")).await?;
         faults.until_over().await;
         self.history.state().lost_site = None;
-        Ok(())
+        if has_share_group { self.check_share_group().await } else { Ok(()) }
     }
 
     async fn create_late_topic(&mut self) -> Result<(), Failure> {
