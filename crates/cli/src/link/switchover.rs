@@ -131,11 +131,11 @@ fn check_mirrors(status: &LinkStatus) -> Result<(), Refusal> {
     let unready = some_names(unready.map(|topic| topic.name.as_str()));
 
     // The coordinator begins each sentence about a topic, a group or ACLs that the link leaves out like this.
-    let omissions = status.problems.iter().filter(|it| it.starts_with(&format!("the link {name} does not ")));
-    let omissions = omissions.cloned().collect::<Vec<_>>().join("; ");
+    let unmirrored = status.problems.iter().filter(|it| it.starts_with(&format!("the link {name} does not ")));
+    let unmirrored = unmirrored.cloned().collect::<Vec<_>>().join("; ");
 
     let reason = match () {
-        () if !omissions.is_empty() => format!("The switchover would leave something behind: {omissions}."),
+        () if !unmirrored.is_empty() => format!("The switchover would leave something behind: {unmirrored}."),
         () if status.link.is_paused => format!("The link is paused. Run `ottla link resume {name}` first."),
         () if !unready.is_empty() => {
             format!("These topics are no mirrors yet: {unready}. See `ottla link status {name}`.")

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::links::{group_record, link_record, topic_record, truncation_records};
+use metadata::links::{group_record, link_record, rebootstrap_record, topic_record, truncation_records};
 use metadata::schema_registry::floor_record;
 use metadata::{Image, Partition, Topic};
 use private_api::links::{
@@ -135,6 +135,12 @@ impl<'a> ChangeDraft<'a> {
     pub fn set_group(&mut self, id: &str, state: Option<GroupState>) {
         let group = state.map(|state| LinkedGroup { link: self.name.to_owned(), state, since_ms: self.state.wall_ms });
         self.records.push(group_record(id, group.as_ref()));
+    }
+
+    pub fn end_rebootstrap(&mut self) {
+        if self.image().operations.rebootstrap_until_ms().is_some() {
+            self.records.push(rebootstrap_record(None));
+        }
     }
 
     /// The ids that the source's registry has skipped may be in use, although its topic of schemas does not show them.

@@ -91,9 +91,7 @@ pub(super) fn undo(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
         }
     }
 
-    if draft.image().operations.rebootstrap_until_ms().is_some() {
-        draft.records.push(rebootstrap_record(None));
-    }
+    draft.end_rebootstrap();
     match link.source {
         Some(_) => draft.set_link(Link { phase: Phase::Promoted, ..link }),
         None => draft.records.push(link_record(draft.name, None)),

@@ -1,5 +1,5 @@
 //! Creates, alters, pauses, repairs and deletes a link.
-use metadata::links::{Selection, link_record, rebootstrap_record};
+use metadata::links::{Selection, link_record};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
@@ -133,8 +133,8 @@ pub(super) fn delete(draft: &mut ChangeDraft<'_>, deletes_mirrors: bool) -> Resu
     delete_mirrors(draft, deletes_mirrors, |_| true)?;
     draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
     draft.records.push(link_record(draft.name, None));
-    if !draft.image().operations.has_links() && draft.image().operations.rebootstrap_until_ms().is_some() {
-        draft.records.push(rebootstrap_record(None));
+    if !draft.image().operations.has_links() {
+        draft.end_rebootstrap();
     }
     Ok(())
 }

@@ -2,7 +2,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Topic;
-use metadata::links::rebootstrap_record;
 use planted_bugs::planted;
 use private_api::links::{
     GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, TopicState, TopicVersion, Truncation,
@@ -70,9 +69,7 @@ fn open_topic(
     planted!(PromoteInNextEpoch => let epoch = local_epoch + 1);
 
     // The demotion of this cluster may be so recent that it still sends clients away.
-    if draft.image().operations.rebootstrap_until_ms().is_some() {
-        draft.records.push(rebootstrap_record(None));
-    }
+    draft.end_rebootstrap();
 
     let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover };
     let since_ms = if state == TopicState::Promoted { draft.state.wall_ms } else { linked.since_ms };

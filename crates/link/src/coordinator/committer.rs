@@ -9,8 +9,8 @@ use env::collections::Collect;
 use metadata::Image;
 use planted_bugs::planted;
 use private_api::links::{
-    GroupOffsets, GroupState, LinkUpdate, LinkedTopic, MirrorEnds, SourceGroup, SourcePartition, Standing, StopReason,
-    TopicState,
+    FetchState, GroupOffsets, GroupState, LinkUpdate, LinkedTopic, MirrorEnds, SourceGroup, SourcePartition,
+    StopReason, TopicState,
 };
 
 use super::point::{CommittedPoint, PendingPoint, Point, StoredPartition, StoredPoint, StoredTopic, partitions_of};
@@ -263,13 +263,13 @@ impl Round {
     fn stop_reason(&self, name: &str, linked: &LinkedTopic) -> Option<StopReason> {
         let found = self.latest.as_ref().filter(|latest| latest.topic(name, linked).is_some());
         self.reports.get(name)?.iter().find_map(|(index, ends)| {
-            if let Standing::Stopped(reason) = &ends.standing {
+            if let FetchState::Stopped(reason) = &ends.fetch_state {
                 return Some(reason.clone());
             }
 
             // The source has ended the transaction, and the mirror has all offsets at which its marker can have been.
             let (source, open) = (found?.partition(name, *index)?, ends.first_undecided_offset?);
-            let has_lost_marker = ends.standing == Standing::Ok
+            let has_lost_marker = ends.fetch_state == FetchState::Ok
                 && ends.log_end >= source.high_watermark
                 && source.last_stable_offset > open.max(source.log_start);
             let text = format!(
@@ -281,9 +281,9 @@ impl Round {
 
     /// An Ottla source always has a batch at its end, so there an empty response is only a slow one.
     fn has_records(&self, ends: &MirrorEnds, end: i64) -> bool {
-        match ends.standing {
-            Standing::Ok | Standing::EndsInGap(_) if ends.high_watermark >= end => true,
-            Standing::EndsInGap(gap_end) => !self.is_atomic && gap_end >= end && ends.high_watermark == ends.log_end,
+        match ends.fetch_state {
+            FetchState::Ok | FetchState::EndsInGap(_) if ends.high_watermark >= end => true,
+            FetchState::EndsInGap(gap_end) => !self.is_atomic && gap_end >= end && ends.high_watermark == ends.log_end,
             _ => false,
         }
     }
@@ -340,9 +340,9 @@ impl Round {
         for (name, index, source) in self.partitions_inside(point) {
             let end = source.map_or(i64::MAX, |source| source.high_watermark);
             let ends = self.ends(name, index).ok_or_else(|| format!("{name}-{index} has no leader here"))?;
-            match &ends.standing {
-                Standing::Waiting(reason) => return Err(format!("{name}-{index} waits, because {reason}")),
-                Standing::Unchecked | Standing::Stopped(_) => {
+            match &ends.fetch_state {
+                FetchState::Waiting(reason) => return Err(format!("{name}-{index} waits, because {reason}")),
+                FetchState::Unchecked | FetchState::Stopped(_) => {
                     return Err(format!("{name}-{index} is not being fetched"));
                 }
                 _ if !self.has_records(ends, end) => {

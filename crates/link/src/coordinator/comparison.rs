@@ -26,7 +26,7 @@ impl Coordinator {
             }
         };
 
-        comparison.differences = self.state.lock().omissions.sentences(self.name());
+        comparison.differences = self.state.lock().unmirrored.sentences(self.name());
         self.compare_topics(&fresh, caller, &mut comparison).await?;
         self.compare_groups(&fresh, caller, &mut comparison).await?;
         self.compare_acls(&mut comparison).await;

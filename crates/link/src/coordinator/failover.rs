@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::collections::Collect;
 use metadata::{Image, Topic};
-use private_api::links::{LinkUpdate, LinkedTopic, Phase, Standing, TopicState, Truncation, TruncationPurpose};
+use private_api::links::{FetchState, LinkUpdate, LinkedTopic, Phase, TopicState, Truncation, TruncationPurpose};
 
 use super::point::StoredPoint;
 use super::store::Store;
@@ -104,9 +104,9 @@ pub(super) fn check_truncated(
     let truncates_all = linked.state == TopicState::Truncating(TruncationPurpose::DrillStop);
     for (index, _) in topic.partitions.iter() {
         let name = &topic.name;
-        let reason = match reports.get(&**name).and_then(|reports| reports.get(&index)).map(|ends| &ends.standing) {
-            Some(Standing::Ok) => continue,
-            Some(Standing::Waiting(reason)) => reason.as_str(),
+        let reason = match reports.get(&**name).and_then(|reports| reports.get(&index)).map(|ends| &ends.fetch_state) {
+            Some(FetchState::Ok) => continue,
+            Some(FetchState::Waiting(reason)) => reason.as_str(),
             Some(_) => "its followers have not applied its truncation, or its ISR is too small",
             None => "no leader has applied its truncation",
         };

@@ -31,7 +31,7 @@ use record::BrokerId;
 use tokio::sync::Notify;
 
 use self::point::{CommittedPoint, PendingPoint, Point, StoredPoint, StoredTopic};
-use self::source_sync::Omissions;
+use self::source_sync::Unmirrored;
 pub(crate) use self::source_sync::obstacle_to_mirror;
 pub(crate) use self::status::{no_coordinator, unmeasured_status};
 use self::store::Store;
@@ -71,7 +71,7 @@ struct State {
     /// The topics whose leaders all limit their last stable offsets, each with its version.
     armed: BTreeMap<String, i64>,
     reports: Arc<Reports>,
-    omissions: Omissions,
+    unmirrored: Unmirrored,
     /// Why the source cannot be read, and since when.
     source_failure: Option<(Instant, String)>,
     /// Why no newer point is committed, or why the phase does not end.

@@ -6,7 +6,7 @@ use broker_services::channels::broker_channel::Purpose;
 use env::collections::Collect;
 use metadata::Topic;
 use private_api::links::{
-    LinkChange, LinkedTopic, Phase, PlanPromotion, PromotionPlan, SkipMirrorGap, Standing, TopicState,
+    FetchState, LinkChange, LinkedTopic, Phase, PlanPromotion, PromotionPlan, SkipMirrorGap, TopicState,
 };
 
 use super::point::{CommittedPoint, partitions_of};
@@ -75,9 +75,9 @@ impl Coordinator {
 
         // Nobody would report afterwards what was left behind.
         if is_whole {
-            let mut omissions = self.state.lock().omissions.clone();
-            omissions.orphans.clear();
-            plan.obstacles.extend(omissions.sentences(name));
+            let mut unmirrored = self.state.lock().unmirrored.clone();
+            unmirrored.deleted_topics.clear();
+            plan.obstacles.extend(unmirrored.sentences(name));
         }
         plan.obstacles.truncate(OBSTACLES_MAX);
         plan.warnings.truncate(OBSTACLES_MAX);
@@ -125,7 +125,8 @@ impl Coordinator {
 
             let ends = fresh.reports.get(name).and_then(|reports| reports.get(&index));
             let ends = ends.ok_or_else(|| format!("{name}-{index} has no leader here."))?;
-            if ends.standing == Standing::EndsInGap(source.high_watermark) && ends.log_end < source.high_watermark {
+            if ends.fetch_state == FetchState::EndsInGap(source.high_watermark) && ends.log_end < source.high_watermark
+            {
                 let leader =
                     topic.partitions.find(index).and_then(|partition| partition.leader).filter(|_| accepts_gap);
                 let query = SkipMirrorGap {

@@ -34,17 +34,17 @@ const NEW_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct SourceSync {
     compared_at: Option<Instant>,
-    omissions: Omissions,
+    unmirrored: Unmirrored,
 }
 
 /// What the link leaves out, and why.
 #[derive(Clone, Default)]
-pub(super) struct Omissions {
+pub(super) struct Unmirrored {
     pub topics: BTreeMap<String, String>,
     pub groups: BTreeMap<String, String>,
     pub acls: Option<String>,
     /// The mirrors whose topics the source no longer has.
-    pub orphans: BTreeSet<String>,
+    pub deleted_topics: BTreeSet<String>,
 }
 
 impl SourceSync {
@@ -53,22 +53,22 @@ impl SourceSync {
         let asked_at = coordinator.state.lock().asked_at;
         let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL || Some(at) <= asked_at);
 
-        self.find_orphans(coordinator, reading).await?;
+        self.find_deleted_topics(coordinator, reading).await?;
         self.follow_topics(coordinator, reading, is_due).await?;
         self.follow_groups(coordinator, reading, is_due).await?;
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
             coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
         }
         if is_due {
-            self.omissions.acls = follow_acls(coordinator).await.err();
+            self.unmirrored.acls = follow_acls(coordinator).await.err();
             self.compared_at = Some(now);
         }
-        coordinator.state.lock().omissions = self.omissions.clone();
+        coordinator.state.lock().unmirrored = self.unmirrored.clone();
         Ok(())
     }
 
     /// A topic that the link may no longer describe is missing from a listing too, and the point must wait for that one.
-    async fn find_orphans(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+    async fn find_deleted_topics(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
         let mut topics = coordinator.topics(&coordinator.context().image());
         topics.retain(|name, (_, linked)| {
             (linked.state.is_fetched() || matches!(linked.state, TopicState::Stopped(_)))
@@ -92,7 +92,7 @@ impl SourceSync {
                 ));
             }
         }
-        self.omissions.orphans = names.into_iter().collect_set();
+        self.unmirrored.deleted_topics = names.into_iter().collect_set();
         Ok(())
     }
 
@@ -106,7 +106,7 @@ impl SourceSync {
         let topics = coordinator.topics(&image);
         let has_listed = image.operations.link(coordinator.name()).is_some_and(|link| link.has_listed_topics);
 
-        let mut omitted = self.omissions.topics.clone();
+        let mut omitted = self.unmirrored.topics.clone();
         omitted.retain(|name, _| !is_due && reading.topics.contains_key(name));
         let mut updates: Vec<(&String, LinkUpdate)> = Vec::new();
         let mut to_describe = Vec::new();
@@ -150,14 +150,14 @@ impl SourceSync {
         updates.extend((!has_listed).then_some(LinkUpdate::NoteTopicsListed));
         let refusals = context.update(coordinator.name(), coordinator.link.version, updates).await?;
         omitted.extend(names.iter().zip(refusals).filter_map(|(name, refusal)| Some((name.to_string(), refusal?))));
-        self.omissions.topics = omitted;
+        self.unmirrored.topics = omitted;
 
         let is_applied = |image: &Image, name: &String| {
             let Some((topic, linked)) = image.linked_topic_by_name(name) else { return false };
             !linked.state.is_fetched() || topic.partitions.len() >= reading.topics[name].partitions.len()
         };
         let has_all = |image: &Image| {
-            names.iter().all(|name| self.omissions.topics.contains_key(*name) || is_applied(image, name))
+            names.iter().all(|name| self.unmirrored.topics.contains_key(*name) || is_applied(image, name))
         };
         context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
     }
@@ -189,7 +189,7 @@ impl SourceSync {
             forget_expired(coordinator, lost.map(|(id, _)| id.to_string()).collect()).await?;
         }
 
-        let omitted = &mut self.omissions.groups;
+        let omitted = &mut self.unmirrored.groups;
         omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
         let is_mirrored = |topic: &String| topics.get(topic).is_some_and(|(_, it)| it.state != TopicState::Promoted);
         let new = (reading.groups.iter()).filter(|(id, group)| {
@@ -325,7 +325,7 @@ async fn follow_acls(coordinator: &Coordinator) -> Result<(), String> {
     coordinator.update(created.chain(deleted).collect()).await
 }
 
-impl Omissions {
+impl Unmirrored {
     /// Each is a sentence about the link `link`.
     pub fn sentences(&self, link: &str) -> Vec<String> {
         let mut sentences = Vec::new();
@@ -340,11 +340,11 @@ impl Omissions {
         }
 
         sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
-        if !self.orphans.is_empty() {
+        if !self.deleted_topics.is_empty() {
             sentences.push(format!(
                 "the source of the link {link} lacks the topics {}; keep their mirrors with `ottla link promote {link} \
                  --topic`, or delete them with `ottla link alter {link} --exclude-topics` and --delete-mirrors",
-                some_of(&self.orphans)
+                some_of(&self.deleted_topics)
             ));
         }
         sentences

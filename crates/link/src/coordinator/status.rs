@@ -8,7 +8,8 @@ use metadata::Image;
 use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
-    Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, Standing, TopicState, TopicStatus, TruncationPurpose,
+    FetchState, Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, TopicState, TopicStatus,
+    TruncationPurpose,
 };
 
 use super::point::{Point, partitions_of};
@@ -153,7 +154,7 @@ impl Coordinator {
 
         let stopped = topics.iter().filter_map(|(topic, (_, linked))| match &linked.state {
             // No repair can help a topic that the source lacks, and another notice has its remedy.
-            TopicState::Stopped(reason) if !state.omissions.orphans.contains(topic) => Some(format!(
+            TopicState::Stopped(reason) if !state.unmirrored.deleted_topics.contains(topic) => Some(format!(
                 "the mirror {topic} has stopped, and keeps its records. {} `ottla link repair {name} {topic}` follows the \
                  source again. If the source is given up, `ottla link failover {name}` opens the mirrors instead",
                 reason.text
@@ -219,7 +220,7 @@ impl Coordinator {
             );
             notices.push(Notice::new(Code::LinkBehind, text));
         }
-        notices.extend(Code::LinkIncomplete.notices(state.omissions.sentences(name)));
+        notices.extend(Code::LinkIncomplete.notices(state.unmirrored.sentences(name)));
     }
 
     fn writes_on_both_sides(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
@@ -258,11 +259,12 @@ fn is_following(linked: &LinkedTopic) -> bool {
 /// The mirrors that wait, with the reason. Those of a topic that the source has deleted have a notice of their own.
 fn waiting<'a>(state: &'a State, topics: &'a LinkedTopics) -> impl Iterator<Item = (&'a String, i32, &'a String)> {
     let is_fetched = |name: &String| {
-        topics.get(name).is_some_and(|(_, linked)| is_following(linked)) && !state.omissions.orphans.contains(name)
+        topics.get(name).is_some_and(|(_, linked)| is_following(linked))
+            && !state.unmirrored.deleted_topics.contains(name)
     };
     state.reports.iter().filter(move |(name, _)| is_fetched(name)).flat_map(|(name, partitions)| {
-        partitions.iter().filter_map(move |(index, ends)| match &ends.standing {
-            Standing::Waiting(reason) => Some((name, *index, reason)),
+        partitions.iter().filter_map(move |(index, ends)| match &ends.fetch_state {
+            FetchState::Waiting(reason) => Some((name, *index, reason)),
             _ => None,
         })
     })

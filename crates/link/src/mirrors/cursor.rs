@@ -9,7 +9,7 @@ use bytes::Bytes;
 use connections::describe_error;
 use env::Instant;
 use planted_bugs::planted;
-use private_api::links::{BatchMark, Likeness, Standing, StopReason, TopicState};
+use private_api::links::{BatchMark, FetchState, Likeness, StopReason, TopicState};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
 use record::builder::end_txn_marker;
@@ -36,7 +36,7 @@ pub(super) struct Cursor {
     position: Position,
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
-    starved_since: Option<Instant>,
+    empty_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -48,7 +48,7 @@ enum Position {
     Skipping(Offset),
 }
 
-pub(super) enum Setback {
+pub(super) enum FetchError {
     /// The source's log may not contain the fetch offset.
     InDoubt,
     Retry,
@@ -58,24 +58,26 @@ pub(super) enum Setback {
 }
 
 impl Cursor {
-    pub async fn open(context: &Context, mirror: Arc<Mirror>) -> Result<Cursor, Setback> {
-        if let Standing::Stopped(reason) = mirror.standing() {
-            return Err(Setback::Stop(reason));
+    pub async fn open(context: &Context, mirror: Arc<Mirror>) -> Result<Cursor, FetchError> {
+        if let FetchState::Stopped(reason) = mirror.fetch_state() {
+            return Err(FetchError::Stop(reason));
         }
-        let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| Setback::Retry)?;
+        let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| FetchError::Retry)?;
         let log = mirror.replica.log();
         let mut cursor =
-            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, starved_since: None };
+            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, empty_since: None };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
             return Err(cursor.stop("was elected before it had all values of its compacted log", true));
         }
         if context.broker.replicas.is_too_full_to_mirror(&cursor.mirror.replica) {
-            return Err(Setback::Wait("its disk is fuller than ottla.balance.disk.percent.max; add space".to_owned()));
+            return Err(FetchError::Wait(
+                "its disk is fuller than ottla.balance.disk.percent.max; add space".to_owned(),
+            ));
         }
         planted!(SkipContinuityCheck => return Ok(cursor));
 
-        let unreadable = || Setback::Wait("its last batch cannot be read".to_owned());
+        let unreadable = || FetchError::Wait("its last batch cannot be read".to_owned());
         let batches = if ends.local_start < ends.log_end {
             let chunk = log.read_chunk(ends.log_end - 1..ends.log_end).await.ok().and_then(Result::ok);
             chunk.ok_or_else(unreadable)?.batches
@@ -120,24 +122,24 @@ impl Cursor {
             && self.mirror.replica.log().size_bytes_from(ends.high_watermark) > UNREPLICATED_BYTES_MAX
     }
 
-    pub fn is_starved(&self) -> bool {
-        self.starved_since.is_some()
+    pub fn lacks_batches(&self) -> bool {
+        self.empty_since.is_some()
     }
 
     /// An empty response never means the end of a log that is not compacted, since its records may be in a bucket.
     pub fn may_be_in_gap(&self, now: Instant) -> bool {
-        self.starved_since.is_some_and(|since| now.since(since) >= GAP_AFTER)
+        self.empty_since.is_some_and(|since| now.since(since) >= GAP_AFTER)
     }
 
     /// `is_empty` says that a request for this partition alone has got no batch and no error.
     pub fn note_probe(&mut self, is_empty: bool, now: Instant) {
-        self.starved_since = (!is_empty).then_some(now);
+        self.empty_since = (!is_empty).then_some(now);
         if let Some(source_end) = self.source_end.filter(|_| is_empty) {
             self.position = Position::Following;
-            self.mirror.set_standing(if source_end > self.end {
-                Standing::EndsInGap(source_end.0)
+            self.mirror.set_fetch_state(if source_end > self.end {
+                FetchState::EndsInGap(source_end.0)
             } else {
-                Standing::Ok
+                FetchState::Ok
             });
         }
     }
@@ -148,17 +150,17 @@ impl Cursor {
         context: &Context,
         data: PartitionData,
         responded_ms: i64,
-    ) -> Result<usize, Setback> {
+    ) -> Result<usize, FetchError> {
         if data.error_code != 0 {
-            return Err(Setback::of_code(data.error_code));
+            return Err(FetchError::of_code(data.error_code));
         }
         if data.preferred_read_replica >= 0 {
-            return Err(Setback::Wait(
+            return Err(FetchError::Wait(
                 "the source sends the link to a follower; exempt it from replica.selector.class".to_owned(),
             ));
         }
         if Offset(data.high_watermark) < self.end {
-            return Err(Setback::InDoubt);
+            return Err(FetchError::InDoubt);
         }
 
         self.note_idle_until(responded_ms);
@@ -200,31 +202,31 @@ impl Cursor {
         let size_bytes = self.append(context, records).await?;
 
         // A session says no more about a partition until it has new records, so a gap at its end begins here.
-        self.starved_since = None;
-        self.note_starvation(context.now());
-        self.mirror.set_standing(Standing::Ok);
+        self.empty_since = None;
+        self.note_empty_fetch(context.now());
+        self.mirror.set_fetch_state(FetchState::Ok);
         Ok(size_bytes)
     }
 
     fn receive_nothing(&mut self, now: Instant) {
-        let gap = self.source_end.map(|end| Standing::EndsInGap(end.0));
-        if Some(self.mirror.standing()) == gap {
+        let gap = self.source_end.map(|end| FetchState::EndsInGap(end.0));
+        if Some(self.mirror.fetch_state()) == gap {
             return;
         }
 
-        self.note_starvation(now);
+        self.note_empty_fetch(now);
         if matches!(self.position, Position::Following) {
-            self.mirror.set_standing(Standing::Ok);
+            self.mirror.set_fetch_state(FetchState::Ok);
         }
     }
 
-    fn note_starvation(&mut self, now: Instant) {
+    fn note_empty_fetch(&mut self, now: Instant) {
         let has_more = self.source_end > Some(self.fetch_offset());
-        self.starved_since = (has_more && self.mirror.rules.is_compacted).then(|| self.starved_since.unwrap_or(now));
+        self.empty_since = (has_more && self.mirror.rules.is_compacted).then(|| self.empty_since.unwrap_or(now));
     }
 
     /// Decides by the source's log start offset and its high watermark, which its leader tells only when it is current.
-    pub fn resolve(&mut self, context: &Context, source: Range<i64>) -> Result<(), Setback> {
+    pub fn resolve(&mut self, context: &Context, source: Range<i64>) -> Result<(), FetchError> {
         let source = Offset(source.start)..Offset(source.end);
         if source.end < self.end {
             let text =
@@ -232,7 +234,7 @@ impl Cursor {
             return Err(self.stop(&text, false));
         }
         if source.start <= self.fetch_offset() {
-            return Err(Setback::Retry);
+            return Err(FetchError::Retry);
         }
 
         if source.start >= source.end && source.end > self.end {
@@ -244,7 +246,7 @@ impl Cursor {
 
     /// Goes on beyond records that the source has deleted before they were mirrored, unless retention has overtaken a
     /// mirror on which the operator relies.
-    fn skip_to(&mut self, context: &Context, start: Offset) -> Result<(), Setback> {
+    fn skip_to(&mut self, context: &Context, start: Offset) -> Result<(), FetchError> {
         let (rules, replica) = (&self.mirror.rules, &self.mirror.replica);
         let mut open = replica.log().active_producers();
         open.retain(|(_, producer)| producer.txn_first_offset.is_some());
@@ -280,7 +282,7 @@ impl Cursor {
         Ok(())
     }
 
-    async fn append(&mut self, context: &Context, mut records: Bytes) -> Result<usize, Setback> {
+    async fn append(&mut self, context: &Context, mut records: Bytes) -> Result<usize, FetchError> {
         let replica = self.mirror.replica.clone();
         let mut appended_bytes = 0;
         loop {
@@ -291,10 +293,10 @@ impl Cursor {
 
             let batches = records.split_to(size_bytes);
             if context.broker.replicas.is_too_full_to_mirror(&replica) {
-                return Err(Setback::Retry);
+                return Err(FetchError::Retry);
             }
             if !replica.log().has_memory_to_copy(&batches) {
-                return Err(Setback::Wait("its broker has no memory for more aborted transactions".to_owned()));
+                return Err(FetchError::Wait("its broker has no memory for more aborted transactions".to_owned()));
             }
             replica.wait_for_space(size_bytes).await?;
             self.end = replica.append_mirrored(self.mirror.epoch, self.end, &batches, Timestamp(context.wall_ms()))?;
@@ -303,7 +305,7 @@ impl Cursor {
     }
 
     /// The size of the first batches that may be appended. A batch that may not is an error only if it is the first.
-    fn appendable_bytes(&self, records: &[u8], now_ms: i64) -> Result<usize, Setback> {
+    fn appendable_bytes(&self, records: &[u8], now_ms: i64) -> Result<usize, FetchError> {
         let rules = &self.mirror.rules;
         let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
         let may_miss_tombstones = rules.is_compacted && lag_ms > rules.delete_retention_ms.max(COMPACTED_LAG_MS_MIN);
@@ -332,7 +334,7 @@ impl Cursor {
             let is_compacted = self.end > Offset::ZERO && (follows_gap || mark_of(&batch).is_compacted());
             if may_miss_tombstones && is_compacted || may_miss_marker && follows_gap {
                 if rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
-                    return Err(Setback::Wait("its link's coordinator has not told the recovery point".to_owned()));
+                    return Err(FetchError::Wait("its link's coordinator has not told the recovery point".to_owned()));
                 }
                 let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort markers";
                 return Err(self.stop(text, true));
@@ -344,18 +346,20 @@ impl Cursor {
         Ok(size_bytes)
     }
 
-    fn unreadable(&self, error: &BatchError) -> Setback {
+    fn unreadable(&self, error: &BatchError) -> FetchError {
         match error {
             BatchError::UnsupportedMagic { magic: 0 | 1 } => {
                 let text =
                     format!("has messages of Kafka's format v0 or v1 at offset {} of its source", self.fetch_offset());
                 self.stop(&text, false)
             }
-            _ => Setback::Wait(format!("the source sends a damaged batch at offset {}: {error}", self.fetch_offset())),
+            _ => {
+                FetchError::Wait(format!("the source sends a damaged batch at offset {}: {error}", self.fetch_offset()))
+            }
         }
     }
 
-    fn diverged(&self) -> Setback {
+    fn diverged(&self) -> FetchError {
         self.stop(
             &format!("has another batch than its source at offset {}: the source has lost records", self.end - 1),
             false,
@@ -363,31 +367,31 @@ impl Cursor {
     }
 
     /// `text` completes a sentence about the partition.
-    fn stop(&self, text: &str, needs_new_copy: bool) -> Setback {
-        Setback::Stop(StopReason { text: format!("Partition {} {text}.", self.mirror.index()), needs_new_copy })
+    fn stop(&self, text: &str, needs_new_copy: bool) -> FetchError {
+        FetchError::Stop(StopReason { text: format!("Partition {} {text}.", self.mirror.index()), needs_new_copy })
     }
 }
 
-impl Setback {
-    pub fn of_code(code: i16) -> Setback {
+impl FetchError {
+    pub fn of_code(code: i16) -> FetchError {
         match ErrorCode::from_code(code) {
-            Some(ErrorCode::OffsetOutOfRange) => Setback::InDoubt,
+            Some(ErrorCode::OffsetOutOfRange) => FetchError::InDoubt,
             Some(ErrorCode::TopicAuthorizationFailed) => {
-                Setback::Wait("the source does not let the link read the topic; give it Read there".to_owned())
+                FetchError::Wait("the source does not let the link read the topic; give it Read there".to_owned())
             }
-            _ => Setback::StaleMetadata(describe_error("its leader at the source", code, None)),
+            _ => FetchError::StaleMetadata(describe_error("its leader at the source", code, None)),
         }
     }
 }
 
-impl From<AppendError> for Setback {
-    fn from(error: AppendError) -> Setback {
+impl From<AppendError> for FetchError {
+    fn from(error: AppendError) -> FetchError {
         match error {
-            AppendError::NotLeader | AppendError::Log(storage::AppendError::Paused) => Setback::Retry,
+            AppendError::NotLeader | AppendError::Log(storage::AppendError::Paused) => FetchError::Retry,
             AppendError::NotEnoughReplicas { .. } => {
-                Setback::Wait("its ISR is smaller than min.insync.replicas".to_owned())
+                FetchError::Wait("its ISR is smaller than min.insync.replicas".to_owned())
             }
-            error => Setback::Wait(describe_error("its log", error_codes::of_append(&error).code(), None)),
+            error => FetchError::Wait(describe_error("its log", error_codes::of_append(&error).code(), None)),
         }
     }
 }

@@ -14,7 +14,7 @@ use protocol::{ApiKey, Uuid};
 use tokio::sync::Notify;
 
 use super::Mirrors;
-use super::cursor::Setback;
+use super::cursor::FetchError;
 use super::session::{BACK_PRESSURE_POLL, BACKOFF_MAX, BACKOFF_MIN, Entry, Key, Partitions, Target};
 use crate::batch_reads;
 use crate::context::{Context, check_code};
@@ -107,7 +107,7 @@ impl Fetcher {
             let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64).min(THROTTLE_MAX);
             let in_doubt = self.receive(partitions, response, sent_ms).await;
             self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
-            self.probe_starved(&connection, partitions).await.map_err(|error| source.describe(&error))?;
+            self.probe_gaps(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
                 context.sleep(throttle).await;
             }
@@ -172,18 +172,18 @@ impl Fetcher {
 
                 let from = cursor.fetch_offset();
                 let outcome = cursor.receive(context, data, partitions.responded_ms).await;
-                let (has_moved, is_starved, must_wait) =
-                    (cursor.fetch_offset() != from, cursor.is_starved(), cursor.must_wait());
+                let (has_moved, lacks_batches, must_wait) =
+                    (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
                 match outcome {
                     Ok(size_bytes) => {
                         received_bytes += size_bytes as u64;
                         *backoff = BACKOFF_MIN;
-                        partitions.starved.extend(is_starved.then(|| key.clone()));
+                        partitions.possible_gaps.extend(lacks_batches.then(|| key.clone()));
                         partitions.delayed.extend(must_wait.then(|| (key.clone(), context.now() + BACK_PRESSURE_POLL)));
                         partitions.changed.extend((has_moved || must_wait).then_some(key));
                     }
-                    Err(Setback::InDoubt) => in_doubt.push(key),
-                    Err(setback) => self.set_back(partitions, key, setback),
+                    Err(FetchError::InDoubt) => in_doubt.push(key),
+                    Err(error) => self.handle_error(partitions, key, error),
                 }
             }
         }
@@ -218,19 +218,19 @@ impl Fetcher {
             };
             match start
                 .and_then(|start| Ok(start..end?))
-                .map_err(Setback::of_code)
+                .map_err(FetchError::of_code)
                 .and_then(|it| cursor.resolve(self.context(), it))
             {
                 Ok(()) => drop(partitions.changed.insert(key.clone())),
-                Err(setback) => self.set_back(partitions, key.clone(), setback),
+                Err(error) => self.handle_error(partitions, key.clone(), error),
             }
         }
         Ok(())
     }
 
     /// A partition also gets nothing while others fill the responses, so only a request for it alone shows a gap.
-    async fn probe_starved(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        for key in std::mem::take(&mut partitions.starved) {
+    async fn probe_gaps(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
+        for key in std::mem::take(&mut partitions.possible_gaps) {
             let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
             let (from, now) = (cursor.fetch_offset(), self.context().now());
 
@@ -240,16 +240,16 @@ impl Fetcher {
                 cursor.note_probe(read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty())), now);
             }
             partitions.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
-            partitions.starved.extend(cursor.is_starved().then_some(key));
+            partitions.possible_gaps.extend(cursor.lacks_batches().then_some(key));
         }
         Ok(())
     }
 
-    fn set_back(&self, partitions: &mut Partitions, key: Key, setback: Setback) {
-        if matches!(setback, Setback::StaleMetadata(_)) {
+    fn handle_error(&self, partitions: &mut Partitions, key: Key, error: FetchError) {
+        if matches!(error, FetchError::StaleMetadata(_)) {
             self.mirrors.reroute.notify_one();
         }
-        partitions.set_back(key, setback, self.context().now());
+        partitions.handle_error(key, error, self.context().now());
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::Mutex;
 use metadata::Topic;
-use private_api::links::{LinkedTopic, MirrorEnds, Standing, TopicState};
+use private_api::links::{FetchState, LinkedTopic, MirrorEnds, TopicState};
 use record::{LeaderEpoch, Offset, Timestamp, TopicId};
 use replication::Partition;
 
@@ -22,7 +22,7 @@ pub(super) struct Mirror {
 }
 
 pub(super) struct Progress {
-    standing: Standing,
+    fetch_state: FetchState,
     /// The mirror had all that its source had at this time.
     pub caught_up_ms: i64,
     /// Whether `caught_up_ms` includes what the coordinator knows.
@@ -64,7 +64,7 @@ impl TopicRules {
 impl Mirror {
     pub fn new(replica: Arc<Partition>, epoch: LeaderEpoch, rules: Arc<TopicRules>) -> Self {
         let progress = Progress {
-            standing: Standing::Unchecked,
+            fetch_state: FetchState::Unchecked,
             caught_up_ms: rules.linked.since_ms,
             has_heard_of_point: false,
             source_log_start: Offset::ZERO,
@@ -79,15 +79,15 @@ impl Mirror {
     }
 
     /// A mirror that has stopped stays so until the controller changes its topic.
-    pub fn set_standing(&self, standing: Standing) {
+    pub fn set_fetch_state(&self, fetch_state: FetchState) {
         let mut progress = self.progress.lock();
-        if !matches!(progress.standing, Standing::Stopped(_)) {
-            progress.standing = standing;
+        if !matches!(progress.fetch_state, FetchState::Stopped(_)) {
+            progress.fetch_state = fetch_state;
         }
     }
 
-    pub fn standing(&self) -> Standing {
-        self.progress.lock().standing.clone()
+    pub fn fetch_state(&self) -> FetchState {
+        self.progress.lock().fetch_state.clone()
     }
 
     pub fn note_caught_up(&self, at_ms: i64) {
@@ -99,9 +99,9 @@ impl Mirror {
         // The ends are read before the transactions, so every marker below them has been applied to those.
         let ends = self.replica.ends(Some(self.epoch)).ok()?;
         let log = self.replica.log();
-        let standing = match self.rules.linked.state {
-            TopicState::Truncating(_) if self.replica.is_replicated_whole() => Standing::Ok,
-            _ => self.standing(),
+        let fetch_state = match self.rules.linked.state {
+            TopicState::Truncating(_) if self.replica.is_replicated_whole() => FetchState::Ok,
+            _ => self.fetch_state(),
         };
 
         let mut progress = self.progress.lock();
@@ -116,13 +116,13 @@ impl Mirror {
             first_undecided_offset: log.first_undecided_offset().map(|offset| offset.0),
             promotion_offset: log.promotion_offset().map(|offset| offset.0),
             skipped_end: progress.skipped_end.map(|offset| offset.0),
-            standing,
+            fetch_state,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })
     }
 
     pub fn skip_gap(&self, end: i64, now_ms: i64) -> Result<(), String> {
-        if self.standing() != Standing::EndsInGap(end) {
+        if self.fetch_state() != FetchState::EndsInGap(end) {
             return Err("the source has batches for these offsets".to_owned());
         }
 

@@ -21,7 +21,7 @@ use env::collections::Collect;
 use env::sync::Mutex;
 use metadata::{GROUP_METADATA_TOPIC, Image, TRANSACTION_STATE_TOPIC};
 use private_api::links::{
-    BrokerMirrors, Link, MirrorEnds, Phase, SkipMirrorGap, Standing, TopicState, TruncationPurpose,
+    BrokerMirrors, FetchState, Link, MirrorEnds, Phase, SkipMirrorGap, TopicState, TruncationPurpose,
 };
 use replication::Partition;
 use replication::throttle::RateLimiter;
@@ -264,10 +264,10 @@ impl Mirrors {
                 topic.led.iter().filter_map(|(index, it)| Some((*index, it.report(now)?))).collect_map();
             if matches!(topic.rules.linked.state, TopicState::Truncating(_)) {
                 for ((_, index), reason) in failures.range((name.clone(), 0)..=(name.clone(), i32::MAX)) {
-                    let standing = Standing::Waiting(reason.clone());
+                    let fetch_state = FetchState::Waiting(reason.clone());
                     partitions.entry(*index).or_insert(MirrorEnds {
                         leader_epoch: i32::MAX,
-                        standing,
+                        fetch_state,
                         ..MirrorEnds::default()
                     });
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Address, Cluster, Topics};
 use env::collections::Collect;
-use private_api::links::{Link, Standing, TopicState};
+use private_api::links::{FetchState, Link, TopicState};
 use protocol::ErrorCode;
 
 use super::fetcher::Fetcher;
@@ -45,7 +45,7 @@ pub(super) async fn run(mirrors: &Arc<Mirrors>) {
             .topics()
             .values()
             .flat_map(|topic| topic.led.values())
-            .for_each(|it| it.set_standing(Standing::Unchecked));
+            .for_each(|it| it.set_fetch_state(FetchState::Unchecked));
     }
 }
 
@@ -83,9 +83,9 @@ async fn route(mirrors: &Arc<Mirrors>, link: &Link) {
             }
             // The fetchers go on while their connections last.
             Err(reason) => {
-                let unchecked =
-                    fetched(&topics).filter(|it| matches!(it.standing(), Standing::Unchecked | Standing::Waiting(_)));
-                unchecked.for_each(|mirror| mirror.set_standing(Standing::Waiting(reason.clone())));
+                let unchecked = fetched(&topics)
+                    .filter(|it| matches!(it.fetch_state(), FetchState::Unchecked | FetchState::Waiting(_)));
+                unchecked.for_each(|mirror| mirror.set_fetch_state(FetchState::Waiting(reason.clone())));
                 false
             }
         };
@@ -122,7 +122,7 @@ fn divide(topics: &LocalTopics, cluster: &Cluster) -> (BTreeMap<FetcherId, Vec<T
                 targets.entry((address, slot)).or_default().push(target);
             }
             Err(reason) => {
-                mirror.set_standing(Standing::Waiting(reason.to_owned()));
+                mirror.set_fetch_state(FetchState::Waiting(reason.to_owned()));
                 is_complete = false;
             }
         }

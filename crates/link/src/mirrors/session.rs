@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use private_api::links::Standing;
+use private_api::links::FetchState;
 use protocol::Uuid;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use replication::FetchSessionHandler;
 
-use super::cursor::{Cursor, Setback};
+use super::cursor::{Cursor, FetchError};
 use super::mirror::Mirror;
 use crate::context::Context;
 use crate::task::concurrently;
@@ -43,7 +43,7 @@ pub(super) struct Partitions {
     pub changed: BTreeSet<Key>,
     pub delayed: BTreeMap<Key, Instant>,
     /// The partitions for which the source has a higher end, and has sent no batch.
-    pub starved: BTreeSet<Key>,
+    pub possible_gaps: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.
@@ -91,19 +91,19 @@ impl Partitions {
     pub fn disconnected(&mut self, reason: &str, retry_at: Instant) {
         self.session.forget();
         for (key, entry) in &mut self.entries {
-            entry.target.mirror.set_standing(Standing::Waiting(reason.to_owned()));
+            entry.target.mirror.set_fetch_state(FetchState::Waiting(reason.to_owned()));
             entry.cursor.take().into_iter().for_each(|cursor| cursor.close(self.responded_ms));
             self.delayed.insert(key.clone(), retry_at);
         }
     }
 
-    pub fn set_back(&mut self, key: Key, setback: Setback, now: Instant) {
-        let entry = self.entries.get_mut(&key).expect("only its own partitions are set back");
+    pub fn handle_error(&mut self, key: Key, error: FetchError, now: Instant) {
+        let entry = self.entries.get_mut(&key).expect("only its own partitions have errors");
         entry.cursor.take().into_iter().for_each(|cursor| cursor.close(self.responded_ms));
-        entry.target.mirror.set_standing(match setback {
-            Setback::InDoubt | Setback::Retry => Standing::Unchecked,
-            Setback::StaleMetadata(reason) | Setback::Wait(reason) => Standing::Waiting(reason),
-            Setback::Stop(reason) => Standing::Stopped(reason),
+        entry.target.mirror.set_fetch_state(match error {
+            FetchError::InDoubt | FetchError::Retry => FetchState::Unchecked,
+            FetchError::StaleMetadata(reason) | FetchError::Wait(reason) => FetchState::Waiting(reason),
+            FetchError::Stop(reason) => FetchState::Stopped(reason),
         });
 
         self.delayed.insert(key.clone(), now + entry.backoff);
@@ -122,7 +122,7 @@ impl Partitions {
             for (key, opened) in closed.into_iter().zip(opened) {
                 match opened {
                     Ok(cursor) => self.entries.get_mut(key).expect("it was just opened").cursor = Some(cursor),
-                    Err(setback) => self.set_back(key.clone(), setback, now),
+                    Err(error) => self.handle_error(key.clone(), error, now),
                 }
             }
 

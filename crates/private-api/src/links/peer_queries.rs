@@ -167,7 +167,7 @@ pub struct MirrorEnds {
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
     pub skipped_end: Option<i64>,
     #[serde(rename = "s")]
-    pub standing: Standing,
+    pub fetch_state: FetchState,
     /// Whether a producer has been refused within the last minute.
     #[serde(rename = "w", skip_serializing_if = "std::ops::Not::not")]
     pub has_waiting_producer: bool,
@@ -175,7 +175,7 @@ pub struct MirrorEnds {
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Standing {
+pub enum FetchState {
     /// The log has not been compared with the source's under this leader, or its truncation has not ended.
     #[default]
     Unchecked,
@@ -216,7 +216,7 @@ pub struct TopicLimits {
     pub partitions: Vec<(i32, i64, i64)>,
 }
 
-/// Has a leader skip offsets that its source has no batch for, if its [`Standing`] still says so.
+/// Has a leader skip offsets that its source has no batch for, if its [`FetchState`] still says so.
 #[derive(Deserialize, Serialize)]
 pub struct SkipMirrorGap {
     pub name: String,
