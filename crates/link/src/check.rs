@@ -184,7 +184,9 @@ impl Check {
     async fn check_tiering(&mut self, settings: &LinkSettings, reading: &SourceReading) -> Result<(), String> {
         let tiered = some_of(self.source.tiered_topics(&reading.topics.keys().collect::<Vec<_>>()).await?);
         if !tiered.is_empty() && !settings.topic_configs.contains_key(catalog::TIERING_KEY) {
-            let text = format!("{tiered} are tiered at the source, and their mirrors would have all records on disk.");
+            let text = format!(
+                "The mirrors would have all records on disk, although the source tiers these topics: {tiered}."
+            );
             self.note(Severity::Warning, format!("{text} Add --set {}=true.", catalog::TIERING_KEY));
         }
         Ok(())

@@ -1,5 +1,5 @@
 //! The state of cluster links, as entries of the [`OperationState`] with JSON values: `link.link.<name>`,
-//! `link.topic.<topic id>`, `link.group.<group id>`, and for a run of partitions `link.truncations.<topic id>.<run>` and
+//! `link.topic.<topic id>`, `link.group.<group id>`, `link.deleted.<name>.<topic>`, and for a run of partitions `link.truncations.<topic id>.<run>` and
 //! `link.divergences.<topic id>.<run>`. The entry of a promoted topic outlives its link.
 
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ pub(crate) const PREFIX: &str = "link.";
 const LINK: &str = "link.link.";
 pub(crate) const TOPIC: &str = "link.topic.";
 const GROUP: &str = "link.group.";
+const DELETED: &str = "link.deleted.";
 const TRUNCATIONS: &str = "link.truncations.";
 const DIVERGENCES: &str = "link.divergences.";
 const REBOOTSTRAP: &str = "link.rebootstrap";
@@ -56,6 +57,16 @@ impl OperationState {
     pub fn groups_of_link<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, LinkedGroup)> {
         let all = self.with_prefix(GROUP).filter_map(|(id, json)| Some((id, serde_json::from_str(json).ok()?)));
         all.filter(move |(_, group): &(_, LinkedGroup)| group.link == name)
+    }
+
+    /// Whether this cluster has promoted the mirror of the source's topic with this name and id, and then deleted it.
+    pub fn has_deleted_promoted(&self, link: &str, topic: &str, source_id: Option<&String>) -> bool {
+        let json = self.get(&format!("{DELETED}{link}.{topic}"));
+        json.is_some_and(|json| serde_json::from_str::<Option<String>>(json).is_ok_and(|id| id.as_ref() == source_id))
+    }
+
+    pub fn forget_deleted_promoted(&self, link: &str) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{DELETED}{link}."))
     }
 
     /// What the partition's leader must remove before it leads.
@@ -152,6 +163,10 @@ pub fn link_record(name: &str, link: Option<&Link>) -> ConfigRecord {
 /// It must follow the topic's own record.
 pub fn topic_record(id: TopicId, topic: Option<&LinkedTopic>) -> ConfigRecord {
     json_record(&format!("{TOPIC}{id}"), topic)
+}
+
+pub fn deleted_promoted_record(topic: &str, linked: &LinkedTopic) -> ConfigRecord {
+    json_record(&format!("{DELETED}{}.{topic}", linked.link), Some(&linked.source_id))
 }
 
 pub fn group_record(id: &str, group: Option<&LinkedGroup>) -> ConfigRecord {

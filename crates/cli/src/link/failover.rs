@@ -54,10 +54,9 @@ impl Failover {
 
         registry_claim::after_promotion(session, &[], dialog).await?;
         show_promotion_offsets(session, dialog).await?;
-        dialog.console.say(&format!(
-            "the link {name} has failed over; move the clients here, and run `ottla link reverse {name}` on the former \
-             source when it returns"
-        ));
+        let reversal = format!(", and run `ottla link reverse {name}` on the former source when it returns");
+        let reversal = if status.link.is_atomic() { &reversal } else { "" };
+        dialog.console.say(&format!("the link {name} has failed over; move the clients here{reversal}"));
         Ok(())
     }
 }

@@ -1,4 +1,6 @@
 //! `ottla link reverse` demotes the former source, shows what it must set aside, asks, and makes it a mirror.
+use std::time::Duration;
+
 use client::Session;
 use client::admin::links::reversal::{self, Demotion};
 use client::admin::links::{self, changes};
@@ -7,6 +9,9 @@ use private_api::links::{LinkChange, LinkStatus, Phase};
 use super::ChangeDialog;
 use super::repair::{is_truncating, show_plan};
 use crate::command_error::Failure;
+
+/// A cluster that has just returned cannot truncate its bucket before it has confirmed that it owns it, which takes 90 s.
+const TRUNCATION_WAIT: Duration = Duration::from_secs(110);
 
 pub(super) async fn run(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
     if reverse(session, true, dialog).await? {
@@ -62,5 +67,5 @@ pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDi
 
 async fn await_truncations(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
     let is_done = |status: &LinkStatus| status.link.phase != Phase::Demoted && !status.topics.iter().any(is_truncating);
-    dialog.wait(session, "the reversal", session.timeout(), is_done).await
+    dialog.wait(session, "the reversal", session.timeout().max(TRUNCATION_WAIT), is_done).await
 }

@@ -137,6 +137,10 @@ impl<'a> ChangeDraft<'a> {
         self.records.push(group_record(id, group.as_ref()));
     }
 
+    pub fn forget_deleted_promoted(&mut self) {
+        self.image().operations.forget_deleted_promoted(self.name).into_iter().for_each(|it| self.records.push(it));
+    }
+
     pub fn end_rebootstrap(&mut self) {
         if self.image().operations.rebootstrap_until_ms().is_some() {
             self.records.push(rebootstrap_record(None));

@@ -54,6 +54,7 @@ pub(super) fn demote(
             source_id: None,
             source_epoch: 0,
             is_limited: false,
+            has_skipped_start: false,
             promotion: earlier.and_then(|linked| linked.promotion),
         };
         draft.set_topic(topic.id, linked);

@@ -1,5 +1,5 @@
 //! Refuses what would make a mirror differ from its source, and the nodes that would not know the rules of a link.
-use metadata::links::topic_record;
+use metadata::links::{deleted_promoted_record, topic_record};
 use metadata::{Image, ottla_version};
 use private_api::links::{COPIED_CONFIGS, TopicState};
 use protocol::ErrorCode;
@@ -44,9 +44,14 @@ pub fn check_registration<'a>(
     }
 }
 
-/// Removes the state of a topic that is being deleted.
+/// Removes the state of a topic that is being deleted. Its link must not mirror a promoted one again, since the source's
+/// records are stale.
 pub fn forget_topic(draft: &mut ImageDraft, id: TopicId) {
-    if draft.image().operations.linked_topic(id).is_some() {
+    let image = draft.image();
+    if let Some((topic, linked)) = image.topics.by_id(id).zip(image.operations.linked_topic(id)) {
+        if linked.state == TopicState::Promoted && image.operations.link(&linked.link).is_some() {
+            draft.push(deleted_promoted_record(&topic.name, &linked));
+        }
         draft.image().operations.forget_link_truncations(id).into_iter().for_each(|record| draft.push(record));
         draft.image().operations.forget_link_divergences(id).into_iter().for_each(|record| draft.push(record));
         draft.push(topic_record(id, None));

@@ -56,6 +56,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     let local_producer_ids_end = draft.state.image.next_producer_id.value();
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
+    draft.forget_deleted_promoted();
     draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {
         source: Some(source.clone()),
@@ -132,6 +133,7 @@ pub(super) fn delete(draft: &mut ChangeDraft<'_>, deletes_mirrors: bool) -> Resu
 
     delete_mirrors(draft, deletes_mirrors, |_| true)?;
     draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
+    draft.forget_deleted_promoted();
     draft.records.push(link_record(draft.name, None));
     if !draft.image().operations.has_links() {
         draft.end_rebootstrap();
@@ -180,14 +182,16 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
         let (topic, linked) = draft.topic(&repair.topic)?;
 
         // A running mirror may lack a tombstone, which only a new copy brings.
-        let is_new_copy =
-            repair.truncations.values().all(|it| *it == Truncation::To(0)) && !repair.truncations.is_empty();
-        if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy && linked.state.is_fetched()) {
+        if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy(repair) && linked.state.is_fetched()) {
             return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
         }
         mirror_again(draft, &topic, linked, repair)?;
     }
     Ok(())
+}
+
+fn is_new_copy(repair: &TopicRepair) -> bool {
+    !repair.truncations.is_empty() && repair.truncations.values().all(|it| *it == Truncation::To(0))
 }
 
 pub(super) fn mirror_again(
@@ -202,6 +206,7 @@ pub(super) fn mirror_again(
         source_id: repair.source_id.clone(),
         source_epoch: repair.source_epoch.max(linked.source_epoch),
         is_limited: repair.is_limited,
+        has_skipped_start: repair.skips_old_formats || linked.has_skipped_start && !is_new_copy(repair),
         promotion: None,
         ..linked
     };

@@ -63,6 +63,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 source_id: source_id.clone(),
                 source_epoch: shape.source_epoch,
                 is_limited: *is_limited,
+                has_skipped_start: false,
                 promotion: None,
             };
             create_topic(draft, link, name, shape, *replication_factor, linked, room)

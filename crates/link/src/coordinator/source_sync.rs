@@ -121,6 +121,7 @@ impl SourceSync {
                     let text = "it is a mirror at the source too, so nobody can write to it; run `ottla link failover` in one cluster";
                     omitted.insert(name.clone(), text.to_owned());
                 }
+                None if image.operations.has_deleted_promoted(coordinator.name(), name, found.id.as_ref()) => {}
                 _ if omitted.contains_key(name) => {}
                 Some((topic, linked)) => {
                     let has_grown = found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);

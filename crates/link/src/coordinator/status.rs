@@ -8,7 +8,7 @@ use metadata::Image;
 use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
-    FetchState, Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, TopicState, TopicStatus,
+    FetchState, Link, LinkStatus, LinkedTopic, MirrorEnds, Phase, SourceRole, SourceTopic, TopicState, TopicStatus,
     TruncationPurpose,
 };
 
@@ -225,15 +225,24 @@ impl Coordinator {
 
     fn writes_on_both_sides(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
         let latest = state.latest.as_ref()?;
-        let has_more = |name: &String, linked: &LinkedTopic| {
-            let Some(found) = latest.topic(name, linked).filter(|it| it.role == SourceRole::Writable) else {
-                return false;
-            };
-            let promotion_offset = |index| ends_of(&state.reports, name, index)?.promotion_offset;
-            partitions_of(found)
-                .any(|(index, it)| promotion_offset(index).is_some_and(|offset| it.high_watermark > offset))
+        let image = self.context().image();
+        let has_more = |name: &String, found: &SourceTopic| {
+            let has_records = || partitions_of(found).any(|(_, it)| it.high_watermark > 0);
+            match topics.get(name) {
+                Some((_, linked)) if linked.state != TopicState::Promoted => false,
+                Some((_, linked)) if latest.topic(name, linked).is_none() => has_records(),
+                Some((topic, _)) => partitions_of(found).any(|(index, it)| {
+                    let reported = ends_of(&state.reports, name, index).and_then(|ends| ends.promotion_offset);
+                    let promotion_offset = reported.or(topic.partitions.find(index).is_none().then_some(0));
+                    promotion_offset.is_some_and(|offset| it.high_watermark > offset)
+                }),
+                // A former source that has a link of its own is a standby, which may have topics of its own.
+                None if self.link.phase != Phase::Promoted || latest.reading.link.is_some() => false,
+                None => has_records() && !image.operations.has_deleted_promoted(self.name(), name, found.id.as_ref()),
+            }
         };
-        let written = topics.iter().filter(|(name, (_, it))| it.state == TopicState::Promoted && has_more(name, it));
+        let writable = latest.reading.topics.iter().filter(|(_, found)| found.role == SourceRole::Writable);
+        let written = writable.filter(|(name, found)| has_more(name, found));
         let (name, written) = (self.name(), some_of(written.map(|(name, _)| name)));
 
         let remedy = match self.link.is_atomic() && self.link.phase == Phase::Promoted {

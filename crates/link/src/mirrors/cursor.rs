@@ -20,6 +20,7 @@ use replication::partition::AppendError;
 use super::mirror::Mirror;
 use crate::batch_reads;
 use crate::context::Context;
+use crate::source::offsets::Bound;
 
 /// A mirror waits while its followers lack more than this.
 const UNREPLICATED_BYTES_MAX: u64 = 16 << 20;
@@ -36,6 +37,10 @@ pub(super) struct Cursor {
     position: Position,
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
+    /// The source's log start offset in its last response.
+    source_start: Option<Offset>,
+    /// The state of the mirror once its lack of the source's first records is explained.
+    after_start_check: Option<FetchState>,
     empty_since: Option<Instant>,
 }
 
@@ -64,8 +69,15 @@ impl Cursor {
         }
         let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| FetchError::Retry)?;
         let log = mirror.replica.log();
-        let mut cursor =
-            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, empty_since: None };
+        let mut cursor = Cursor {
+            mirror,
+            end: ends.log_end,
+            position: Position::Following,
+            source_end: None,
+            source_start: None,
+            after_start_check: None,
+            empty_since: None,
+        };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
             return Err(cursor.stop("was elected before it had all values of its compacted log", true));
@@ -151,6 +163,53 @@ impl Cursor {
         data: PartitionData,
         responded_ms: i64,
     ) -> Result<usize, FetchError> {
+        let source_start = Offset(data.log_start_offset.max(0));
+        let size_bytes = self.receive_batches(context, data, responded_ms).await?;
+
+        // Local retention may pass the source's start at any time. It is known to be right until the rules change, which
+        // makes a new cursor, or until the source gets records back.
+        let is_new_start = self.source_start.replace(source_start).is_none_or(|known| source_start < known);
+        if is_new_start && source_start < self.mirror.replica.log().ends().tiered_start && !self.may_lack_start() {
+            self.after_start_check = Some(self.mirror.fetch_state());
+            self.mirror.set_fetch_state(FetchState::Unchecked);
+        }
+        Ok(size_bytes)
+    }
+
+    /// Whether a repair or `retention.bytes` explains a later start than the source's. The size of a tiered or compacted
+    /// log does not show what that limit has deleted.
+    fn may_lack_start(&self) -> bool {
+        let (rules, log) = (&self.mirror.rules, self.mirror.replica.log());
+        let is_at_limit = |limit: u64| rules.is_compacted || log.is_tiered() || log.size_bytes() >= limit;
+        rules.linked.has_skipped_start || rules.retention_bytes.is_some_and(is_at_limit)
+    }
+
+    /// The source's offset that [`Self::check_start`] needs, if that is due.
+    pub fn start_to_check(&self, now_ms: i64) -> Option<Bound> {
+        let first_unexpired = |retention_ms: i64| Bound::FirstSince(now_ms.saturating_sub(retention_ms));
+        self.after_start_check.as_ref().map(|_| self.mirror.rules.retention_ms.map_or(Bound::LogStart, first_unexpired))
+    }
+
+    /// Stops a mirror that lacks records which the source has and keeps. After a change of sides they would be deleted
+    /// there too.
+    pub fn check_start(&mut self, first_kept: Offset) -> Result<(), FetchError> {
+        let start = self.mirror.replica.log().ends().tiered_start;
+        if first_kept < start {
+            let text = format!(
+                "starts at offset {start}, but its source has records from {first_kept} on that have not expired"
+            );
+            return Err(self.stop(&text, true));
+        }
+        self.after_start_check.take().into_iter().for_each(|state| self.mirror.set_fetch_state(state));
+        Ok(())
+    }
+
+    async fn receive_batches(
+        &mut self,
+        context: &Context,
+        data: PartitionData,
+        responded_ms: i64,
+    ) -> Result<usize, FetchError> {
         if data.error_code != 0 {
             return Err(FetchError::of_code(data.error_code));
         }
@@ -194,6 +253,11 @@ impl Cursor {
             _ if Offset(first.base_offset) < self.end => return Err(self.diverged()),
             Position::Skipping(_) if Offset(first.base_offset) > self.end => {
                 self.skip_to(context, Offset(first.base_offset))?
+            }
+            Position::Comparing(_) if self.mirror.rules.linked.source_id.is_none() => {
+                let text = "cannot be compared with its source, which has compacted its last batch away. That source has \
+                            no topic ids, so it may have another topic of this name";
+                return Err(self.stop(text, true));
             }
             // Compaction has removed the batch that was to be compared.
             _ => {}
@@ -252,7 +316,7 @@ impl Cursor {
         open.retain(|(_, producer)| producer.txn_first_offset.is_some());
 
         let is_expected =
-            self.end == Offset::ZERO || rules.linked.state == TopicState::Copying || rules.has_unlimited_retention;
+            self.end == Offset::ZERO || rules.linked.state == TopicState::Copying || rules.has_unlimited_retention();
         if !is_expected || open.len() as i64 > start - self.end {
             let text =
                 format!("ends at offset {}, and the source has deleted the records from there to {start}", self.end);
@@ -336,7 +400,8 @@ impl Cursor {
                 if rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
                     return Err(FetchError::Wait("its link's coordinator has not told the recovery point".to_owned()));
                 }
-                let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort markers";
+                let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort \
+                            markers. If a new copy takes longer than that, raise it at the source first";
                 return Err(self.stop(text, true));
             }
 

@@ -1,4 +1,5 @@
 //! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,6 +12,7 @@ use private_api::links::Extent;
 use protocol::fetch_response::FetchResponse;
 use protocol::metadata_request::MetadataRequest;
 use protocol::{ApiKey, Uuid};
+use record::Offset;
 use tokio::sync::Notify;
 
 use super::Mirrors;
@@ -106,6 +108,7 @@ impl Fetcher {
 
             let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64).min(THROTTLE_MAX);
             let in_doubt = self.receive(partitions, response, sent_ms).await;
+            self.check_starts(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
             self.probe_gaps(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
@@ -174,6 +177,9 @@ impl Fetcher {
                 let outcome = cursor.receive(context, data, partitions.responded_ms).await;
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
+                if outcome.is_ok() && cursor.start_to_check(sent_ms).is_some() {
+                    partitions.late_starts.insert(key.clone());
+                }
                 match outcome {
                     Ok(size_bytes) => {
                         received_bytes += size_bytes as u64;
@@ -204,11 +210,7 @@ impl Fetcher {
             return Ok(());
         }
         let keys = keys.iter().collect_set();
-        let position_of = |key: &'_ Key| partitions.entries[key].target.leader_epoch;
-        let positions: Vec<_> = keys
-            .iter()
-            .map(|key| SourcePosition { topic: &key.0, index: key.1, leader_epoch: position_of(key) })
-            .collect();
+        let positions: Vec<_> = keys.iter().map(|key| partitions.position_of(key)).collect();
         let starts = offsets::list(connection, &positions, Bound::LogStart).await?;
         let ends = offsets::list(connection, &positions, Bound::HighWatermark).await?;
 
@@ -223,6 +225,27 @@ impl Fetcher {
             {
                 Ok(()) => drop(partitions.changed.insert(key.clone())),
                 Err(error) => self.handle_error(partitions, key.clone(), error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the source whether the records have expired that it has, and a mirror no longer.
+    async fn check_starts(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
+        let (keys, now_ms) = (std::mem::take(&mut partitions.late_starts), self.context().wall_ms());
+        let mut by_bound: BTreeMap<Bound, Vec<&Key>> = BTreeMap::new();
+        for key in &keys {
+            let bound = partitions.entries.get(key).and_then(|entry| entry.cursor.as_ref()?.start_to_check(now_ms));
+            bound.into_iter().for_each(|bound| by_bound.entry(bound).or_default().push(key));
+        }
+
+        for (bound, keys) in by_bound {
+            let positions: Vec<_> = keys.iter().map(|key| partitions.position_of(key)).collect();
+            for (key, found) in keys.into_iter().zip(offsets::list(connection, &positions, bound).await?) {
+                let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get_mut(key) else { continue };
+                if let Err(error) = found.map_err(FetchError::of_code).and_then(|it| cursor.check_start(Offset(it))) {
+                    self.handle_error(partitions, key.clone(), error);
+                }
             }
         }
         Ok(())

@@ -39,8 +39,9 @@ pub(super) struct TopicRules {
     pub linked: LinkedTopic,
     pub is_compacted: bool,
     pub delete_retention_ms: i64,
-    /// Whether retention deletes nothing, so that the log start offset moves only on purpose.
-    pub has_unlimited_retention: bool,
+    /// Each is `None` if it deletes nothing.
+    pub retention_ms: Option<i64>,
+    pub retention_bytes: Option<u64>,
 }
 
 impl TopicRules {
@@ -54,10 +55,16 @@ impl TopicRules {
                 linked,
                 is_compacted: config.cleanup.compact,
                 delete_retention_ms: config.delete_retention_ms,
-                has_unlimited_retention: config.retention_ms.is_none() && config.retention_bytes.is_none(),
+                retention_ms: config.retention_ms.filter(|_| config.cleanup.delete),
+                retention_bytes: config.retention_bytes.filter(|_| config.cleanup.delete),
             })
         };
         image.topics_of_link(link).map(rules_of).collect()
+    }
+
+    /// Whether the log start offset moves only on purpose.
+    pub fn has_unlimited_retention(&self) -> bool {
+        self.retention_ms.is_none() && self.retention_bytes.is_none()
     }
 }
 

@@ -13,6 +13,7 @@ use replication::FetchSessionHandler;
 use super::cursor::{Cursor, FetchError};
 use super::mirror::Mirror;
 use crate::context::Context;
+use crate::source::offsets::SourcePosition;
 use crate::task::concurrently;
 
 /// A round trip of 80 ms with this much reaches 100 MiB/s.
@@ -44,6 +45,8 @@ pub(super) struct Partitions {
     pub delayed: BTreeMap<Key, Instant>,
     /// The partitions for which the source has a higher end, and has sent no batch.
     pub possible_gaps: BTreeSet<Key>,
+    /// The partitions whose logs start later than their source's, for a reason that is yet to be found.
+    pub late_starts: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.
@@ -85,6 +88,10 @@ impl Partitions {
             self.session.forget();
             self.delayed.retain(|key, _| self.entries.contains_key(key));
         }
+    }
+
+    pub fn position_of<'a>(&self, key: &'a Key) -> SourcePosition<'a> {
+        SourcePosition { topic: &key.0, index: key.1, leader_epoch: self.entries[key].target.leader_epoch }
     }
 
     /// Each mirror is compared with the source again, whose log may have changed unseen.

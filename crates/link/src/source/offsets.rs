@@ -9,11 +9,13 @@ use super::REQUEST_TIMEOUT;
 /// From version 5 on, a new leader tells no offset until its high watermark is current (KIP-207).
 const VERSIONS: std::ops::RangeInclusive<i16> = 5..=7;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Bound {
     LogStart,
     LastStableOffset,
     HighWatermark,
+    /// The first record with this timestamp or a later one, or `i64::MAX` if there is none.
+    FirstSince(i64),
 }
 
 /// A partition of the source, with the leader epoch in which its leader is to respond.
@@ -34,6 +36,7 @@ pub(crate) async fn list(
         Bound::LogStart => (-2, 0),
         Bound::LastStableOffset => (-1, 1),
         Bound::HighWatermark => (-1, 0),
+        Bound::FirstSince(timestamp) => (timestamp.max(0), 0),
     };
     let partition_of = |it: &SourcePosition<'_>| ListOffsetsPartition {
         partition_index: it.index,
@@ -55,6 +58,7 @@ pub(crate) async fn list(
         for it in &topic.partitions {
             let outcome = match it.error_code {
                 0 if it.offset >= 0 => Ok(it.offset),
+                0 if matches!(bound, Bound::FirstSince(_)) => Ok(i64::MAX),
                 0 => Err(ErrorCode::OffsetNotAvailable.code()),
                 code => Err(code),
             };

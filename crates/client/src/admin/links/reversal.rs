@@ -56,7 +56,7 @@ pub async fn plan(
     let bounds = offset_lookup::bounds(session, &partitions).await?;
     let log_ends = log_end_offsets::fetch(session, &topics).await;
 
-    let (mut repairs, mut set_aside) = (Vec::new(), Vec::new());
+    let (mut repairs, mut set_aside, mut trimmed) = (Vec::new(), Vec::new(), Vec::new());
     for topic in &topics {
         let other = promoted[topic.name.as_str()];
         let mut truncations = BTreeMap::new();
@@ -69,6 +69,9 @@ pub async fn plan(
             // The other side has no record of a partition that it lacks.
             let offsets = usize::try_from(partition.index).ok().and_then(|index| other.partitions.get(index));
             let (other_log_start, promotion_offset) = offsets.copied().unwrap_or((0, 0));
+            if log.start < other_log_start && other_log_start < promotion_offset {
+                trimmed.push(format!("{} below offset {other_log_start}", partition_name(&id)));
+            }
             if let Some(truncation) = choose_truncation(&log, can_grow, other_log_start, promotion_offset) {
                 truncations.insert(partition.index, truncation);
                 promotion.offsets.insert(partition.index, promotion_offset);
@@ -84,6 +87,7 @@ pub async fn plan(
             source_epoch: other.leader_epoch,
             since_ms: other.promoted_ms,
             is_limited: other.is_limited,
+            skips_old_formats: false,
             promotion: Some(promotion),
         });
     }
@@ -97,7 +101,11 @@ pub async fn plan(
     let what = if side.settings.copies_acls { "The topic configs and the ACLs" } else { "The topic configs" };
     let overwritten =
         format!("{what} here become those of the other cluster. Repeat there any change that it has missed.");
-    let warnings = not_demoted.chain(not_promoted).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
+    let trimmed = trimmed.first().map(|first| {
+        format!("The other cluster has deleted the first records of {} of the partitions, such as {first}. The link deletes them here too.", trimmed.len())
+    });
+    let warnings =
+        not_demoted.chain(not_promoted).chain(trimmed).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
     let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
     Ok(TruncationPlan { change, set_aside, warnings })
 }

@@ -126,7 +126,10 @@ impl Verification {
                  lacks it, `ottla link promote {link} --topic {name}` keeps it.",
                 reason.text
             )),
-            TopicState::Copying | TopicState::Mirror | TopicState::Drill | TopicState::Promoted => {}
+            TopicState::Copying => self.differences.push(format!(
+                "The mirror {name} has not caught up yet. `ottla link status {link} --wait 1h` waits for that."
+            )),
+            TopicState::Mirror | TopicState::Drill | TopicState::Promoted => {}
         }
 
         let is_open = matches!(state, TopicState::Drill | TopicState::Promoted);

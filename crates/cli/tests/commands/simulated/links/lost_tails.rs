@@ -257,3 +257,21 @@ fn a_mirror_stops_if_it_may_have_missed_the_abort_of_its_open_transaction() {
         assert!(!west.records("prices").await.contains("aborted"));
     });
 }
+
+#[test]
+fn a_mirror_stops_when_its_source_restores_records_whose_deletion_it_has_copied() {
+    with_tiered_sites(async |east, west, _| {
+        east.ok(&format!("topic create orders -p 1 {TIERED}")).await;
+        east.write("orders", 0, "a b c").await;
+        west.create_link().await;
+        east.sleep(10).await;
+        east.ok("topic trim orders --to 2 --yes").await;
+        west.until("the deletion is copied", async || west.records("orders").await == "0@2:c").await;
+
+        east.ok("topic restore orders --yes").await;
+        west.until_finding("mirror-stopped", &["its source has records from 0 on"]).await;
+        expect_set_aside();
+        west.ok("link repair dr orders").await;
+        assert_mirrored(&east, &west, "orders").await;
+    });
+}

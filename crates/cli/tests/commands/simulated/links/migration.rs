@@ -203,6 +203,52 @@ fn no_error_names_a_leader_to_a_client_that_may_still_know_the_source_s() {
     });
 }
 
+#[test]
+fn a_promoted_topic_that_is_deleted_is_mirrored_again_only_if_the_source_has_a_new_one() {
+    with_sites(1, &[], async |source, target| {
+        source.ok("topic create orders -p 1").await;
+        source.write("orders", 0, "stale").await;
+        target.create_link().await;
+        target.ok("link promote dr --topic orders").await;
+
+        target.ok("topic delete orders").await;
+        target.sleep(30).await;
+        assert_eq!(target.json("link status dr").await["topics"], json!([]));
+
+        source.ok("topic delete orders").await;
+        source.ok("topic create orders -p 1").await;
+        source.write("orders", 0, "new").await;
+        target.sleep(5).await;
+        assert_mirrored(&source, &target, "orders").await;
+    });
+}
+
+#[test]
+fn health_reports_every_record_that_the_source_takes_after_the_promotion() {
+    with_sites(1, &[], async |source, target| {
+        for topic in ["deleted", "grown", "replaced"] {
+            source.ok(&format!("topic create {topic} -p 1")).await;
+            source.write(topic, 0, "a b").await;
+        }
+        target.create_link().await;
+        target.ok("link promote dr").await;
+        target.ok("topic delete deleted").await;
+
+        source.ok("topic add-partitions grown --total 2").await;
+        source.ok("topic delete replaced").await;
+        for topic in ["new", "replaced"] {
+            source.ok(&format!("topic create {topic} -p 1")).await;
+        }
+        target.sleep(20).await;
+        assert!(!target.run("cluster health").await.out.contains("link-writes-on-both-sides"));
+
+        for (topic, partition) in [("grown", 1), ("new", 0), ("replaced", 0)] {
+            source.write(topic, partition, "forgotten").await;
+        }
+        target.until_finding("link-writes-on-both-sides", &["records of grown, new, replaced beyond"]).await;
+    });
+}
+
 /// Sends a consumer's Fetch to a follower, with the given leader epoch or the current one.
 async fn hinted_leader(cluster: &Cluster, leader_epoch: Option<i32>) -> i32 {
     let session = cluster.session();

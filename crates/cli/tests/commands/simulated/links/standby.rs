@@ -251,3 +251,47 @@ fn a_partition_that_is_added_after_a_failover_takes_records_and_is_mirrored_back
         assert_eq!(east.records("orders").await, "0@0:a 0@1:b 1@0:c 2@0:d");
     });
 }
+
+#[test]
+fn a_mirror_that_has_let_records_expire_which_its_source_keeps_stops_and_prevents_a_switchover() {
+    with_sites(1, &["log.retention.check.interval.ms=1000"], async |east, west| {
+        east.ok("topic create orders -p 1 --set retention.ms=60000 --set segment.ms=1000").await;
+        east.write("orders", 0, "a b").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        west.ok("config set topic orders retention.ms=86400000 --yes").await;
+        east.until("the records expire", async || east.records("orders").await.is_empty()).await;
+
+        east.ok("link reverse dr").await;
+        east.until_finding("mirror-stopped", &["its source has records from 0 on", "ottla link repair dr orders"])
+            .await;
+        east.expect(&switchover_from(&west), 11, "no mirrors yet: orders").await;
+
+        east.ok("link repair dr orders").await;
+        east.catch_up().await;
+        east.ok(&switchover_from(&west)).await;
+        assert_mirrored(&east, &west, "orders").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@1:b");
+    });
+}
+
+#[test]
+fn a_mirror_whose_retention_runs_ahead_of_its_source_s_goes_on() {
+    with_sites(1, &["log.retention.check.interval.ms=1000"], async |east, west| {
+        east.overrides.borrow_mut().push("log.retention.check.interval.ms=3600000".to_owned());
+        east.stop(1).await;
+        east.start([1]).await;
+        east.sleep(60).await;
+        east.ok("topic create orders -p 1 --set retention.ms=30000 --set segment.ms=1000").await;
+        east.write("orders", 0, "a b").await;
+        west.create_link().await;
+        west.until("the records expire", async || west.records("orders").await.is_empty()).await;
+
+        west.ok("link pause dr").await;
+        east.write("orders", 0, "c").await;
+        west.ok("link resume dr").await;
+        west.sleep(5).await;
+        assert_eq!(east.records("orders").await, "0@0:a 0@1:b 0@2:c");
+        assert_eq!((west.records("orders").await, west.topic_state("orders").await), ("0@2:c".into(), json!("mirror")));
+    });
+}
