@@ -13,7 +13,7 @@ use record::Offset;
 use replication::partition::LinkRole;
 
 use super::mirror::Mirror;
-use super::{LocalTopic, Mirrors};
+use super::{LocalTopic, Mirrors, QUIET_AFTER, QUIET_FACTOR};
 use crate::context::Context;
 use crate::task::concurrently;
 
@@ -38,6 +38,7 @@ pub(super) async fn run(mirrors: &Mirrors) {
 async fn poll(mirrors: &Mirrors, limits: &Limits) {
     let context = mirrors.context();
     let (mut revision, mut metadata_revision, mut taken_ms) = (0, 0, None);
+    let mut changed_at = context.now();
     for round in 0_u64..=u64::MAX {
         context.sleep(POLL_INTERVAL).await;
         if mirrors.link().is_none_or(|link| matches!(link.phase, Phase::Promoted | Phase::Demoted)) {
@@ -45,8 +46,9 @@ async fn poll(mirrors: &Mirrors, limits: &Limits) {
         }
         // The limits name only the partitions that this broker had when it asked.
         if std::mem::replace(&mut metadata_revision, context.revision()) != metadata_revision {
-            revision = 0;
+            (revision, changed_at) = (0, context.now());
         }
+        let factor = if context.now().since(changed_at) < QUIET_AFTER { 1 } else { QUIET_FACTOR };
 
         let response = ask(mirrors, revision).await;
         let has_response = response.is_some();
@@ -56,7 +58,7 @@ async fn poll(mirrors: &Mirrors, limits: &Limits) {
             response.topics.into_iter().for_each(|topics| *limits.lock() = Arc::new(topics));
         }
 
-        if is_new || has_response && round % REAPPLY_EVERY == 0 {
+        if is_new || has_response && round % (REAPPLY_EVERY * u64::from(factor)) == 0 {
             let limits = limits.lock().clone();
             for topic in mirrors.topics().values() {
                 limits_of(&limits, topic).into_iter().for_each(|of_topic| apply(topic, of_topic, taken_ms));

@@ -36,6 +36,9 @@ use crate::task::concurrently;
 /// A replica may begin to lead some time after the metadata has said so.
 const TICK: Duration = Duration::from_millis(250);
 const IDLE_TICK: Duration = Duration::from_secs(1);
+/// Once the metadata has not changed for this long, the scans of all replicas are so many times rarer.
+const QUIET_AFTER: Duration = Duration::from_secs(10);
+const QUIET_FACTOR: u32 = 5;
 /// Changes of the metadata that follow each other this closely are handled together.
 const SETTLE: Duration = Duration::from_millis(10);
 /// This many truncations share a commit of the journal.
@@ -115,7 +118,11 @@ impl Mirrors {
             self.find_replicas(&rules);
             self.begin_truncations();
 
-            let tick = if context.now().since(changed_at) < IDLE_TICK { TICK } else { IDLE_TICK };
+            let tick = match context.now().since(changed_at) {
+                unchanged_for if unchanged_for < IDLE_TICK => TICK,
+                unchanged_for if unchanged_for < QUIET_AFTER => IDLE_TICK,
+                _ => IDLE_TICK * QUIET_FACTOR,
+            };
             tokio::select! { biased;
                 () = self.truncated.notified() => {}
                 () = context.until_changed(revision, tick) => {}
