@@ -13,7 +13,6 @@ use private_api::links::{
     SourceCluster, SourceReading, SourceTopic, TakeRecoveryPoint,
 };
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
-use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::{ApiKey, ErrorCode};
 use record::{BatchError, BatchView};
 
@@ -22,7 +21,7 @@ use crate::context::{Context, some_of};
 use crate::coordinator::obstacle_to_mirror;
 use crate::mirrors::COMPACTED_LAG_MS_MIN;
 use crate::source::offsets::SourcePosition;
-use crate::source::{REQUEST_TIMEOUT, Source, catalog};
+use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced};
 use crate::task::concurrently;
 
 /// From how many topics the first batch is fetched, and from how many at a time.
@@ -75,10 +74,18 @@ impl Check {
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
-        self.result.size_bytes = size_bytes(&client, &cluster, &reading).await;
+        if let Err(text) = self.source.check_no_hidden_topic(settings, &reading).await {
+            self.note(Severity::Error, text);
+        }
+        let sizes = self.source.topic_sizes().await;
+        let size_of = |sizes: BTreeMap<String, u64>| {
+            reading.topics.keys().filter_map(|it| sizes.get(it)).fold(0, |sum: u64, it| sum.saturating_add(*it))
+        };
+        self.result.size_bytes = sizes.map(size_of);
         // Ottla reports Kafka's default, and lets the kernel choose.
         if !source.is_atomic {
             self.check_send_buffer(&client, &cluster).await;
+            self.check_delete_horizons(&client).await;
         }
         Ok(())
     }
@@ -261,6 +268,15 @@ impl Check {
         }
     }
 
+    /// Before KIP-534 a tombstone's age counts from its append, so it may vanish right after its value. Fetch 13 came with it.
+    async fn check_delete_horizons(&mut self, client: &Client) {
+        if client.any().await.is_ok_and(|connection| connection.version_of(ApiKey::Fetch, 13..=13).is_err()) {
+            let text = "Kafka before 3.1 can remove old tombstones and abort markers during the first copy of a compacted \
+                        topic. Only `ottla link verify --deep` finds that, so run it before the promotion.";
+            self.note(Severity::Warning, text.to_owned());
+        }
+    }
+
     /// A connection carries at most one send buffer in each round trip. The source need not tell its size.
     async fn check_send_buffer(&mut self, client: &Client, cluster: &Cluster) -> Option<()> {
         const KEY: &str = "socket.send.buffer.bytes";
@@ -296,24 +312,6 @@ impl Check {
     }
 }
 
-async fn size_bytes(client: &Client, cluster: &Cluster, reading: &SourceReading) -> Option<u64> {
-    let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-    let mut sizes: BTreeMap<(String, i32), i64> = BTreeMap::new();
-    for broker in cluster.brokers.keys() {
-        let connection = client.broker(*broker, Purpose::General).await.ok()?;
-        let response = connection.call_within(&request, 1..=4, REQUEST_TIMEOUT).await.ok();
-        let directories = response.filter(|it| it.error_code == 0 && !it.results.is_empty())?.results;
-
-        for topic in directories.iter().flat_map(|it| &it.topics).filter(|it| reading.topics.contains_key(&it.name)) {
-            for partition in &topic.partitions {
-                let size = sizes.entry((topic.name.clone(), partition.partition_index)).or_default();
-                *size = partition.partition_size.max(*size);
-            }
-        }
-    }
-    Some(sizes.values().fold(0, |sum: u64, size| sum.saturating_add(*size as u64)))
-}
-
 pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -> Result<PromotedSide, String> {
     let source = Source::new(context.clone(), name);
     let mut query = TakeRecoveryPoint { name: name.to_owned(), ..TakeRecoveryPoint::default() };
@@ -345,12 +343,18 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     check_nothing_hidden(&source, &settings, &reading).await?;
 
     let promoted = reading.topics.iter().filter_map(|(name, topic)| Some((name, topic, topic.promoted_ms?)));
+    let (image, broker) = (context.image(), &context.broker);
     let topics = promoted.map(|(name, topic, promoted_ms)| {
+        let local_id = image.topics.by_name(name).map(|it| it.id.to_string());
+        let config = image.topic_config(name, broker.node_id, broker.replicas.broker_configs());
         Ok(PromotedTopic {
             name: name.clone(),
             id: topic.id.clone(),
             leader_epoch: topic.partitions.iter().flatten().map(|it| it.leader_epoch).max().unwrap_or(0),
-            promotion_epoch: topic.promotion_epoch,
+            promotion_epoch: topic.promotion.map_or(0, |promotion| promotion.epoch),
+            is_failover: topic.promotion.is_some_and(|promotion| promotion.is_failover),
+            is_replaced: is_replaced(topic.mirrored_id.as_ref(), local_id.as_ref()),
+            has_retention: config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some()),
             promoted_ms,
             is_limited: *name != context.config.registry_topic,
             partitions: promotion_offsets(topic)
@@ -382,18 +386,14 @@ async fn check_nothing_hidden(source: &Source, settings: &LinkSettings, reading:
     let (image, selection) = (source.context.image(), Selection::of(&settings.topics));
     let missing =
         image.topics.iter().filter(|it| selection.has_topic(&it.name) && !reading.topics.contains_key(&*it.name));
-    let names: Vec<String> = missing.map(|topic| topic.name.to_string()).collect();
-    if names.is_empty() {
-        return Ok(());
-    }
-
-    let (_, cluster) =
-        source.metadata(Topics::Named { names: &names, create: false }, Some(&reading.cluster_id)).await?;
     let hidden =
-        some_of(cluster.topics.iter().filter(|it| it.error == ErrorCode::TopicAuthorizationFailed).map(|it| &it.name));
+        source.hidden_among(missing.map(|topic| topic.name.to_string()).collect(), &reading.cluster_id).await?;
     match hidden.is_empty() {
         true => Ok(()),
-        false => Err(format!("the other cluster hides {hidden} from the link; give it Read and DescribeConfigs there")),
+        false => Err(format!(
+            "the other cluster hides {} from the link; give it Read and DescribeConfigs there",
+            some_of(hidden)
+        )),
     }
 }
 

@@ -205,7 +205,8 @@ fn describe(image: &Image, topic: &Topic) -> SourceTopic {
         id: Some(topic.id.to_string()),
         replication_factor: topic.partitions.iter().map(|(_, it)| it.replicas.len() as i16).min().unwrap_or(1),
         role,
-        promotion_epoch: linked.as_ref().and_then(|linked| linked.promotion).map_or(0, |promotion| promotion.epoch),
+        promotion: linked.as_ref().and_then(|linked| linked.promotion),
+        mirrored_id: linked.as_ref().and_then(|linked| linked.source_id.clone()),
         promoted_ms: linked.filter(|linked| linked.state == TopicState::Promoted).map(|linked| linked.since_ms),
         partitions: vec![None; topic.partitions.len()],
     }

@@ -22,6 +22,7 @@ const GROUP: &str = "link.group.";
 const DELETED: &str = "link.deleted.";
 const TRUNCATIONS: &str = "link.truncations.";
 const DIVERGENCES: &str = "link.divergences.";
+const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
 /// How many partitions share an entry of truncations or divergences.
 const RUN: i32 = 64;
@@ -93,6 +94,11 @@ impl OperationState {
     /// Until this time, clients are told to resolve their bootstrap servers again.
     pub fn rebootstrap_until_ms(&self) -> Option<i64> {
         self.get(REBOOTSTRAP)?.parse().ok()
+    }
+
+    /// The last time at which a link that was deleted since has opened a group.
+    pub fn link_retention_start_ms(&self) -> Option<i64> {
+        self.get(RETENTION_START)?.parse().ok()
     }
 
     /// The groups that demoted links hold.
@@ -187,6 +193,10 @@ fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<
         runs.entry(index / RUN).or_default().insert(*index, value);
     }
     runs.iter().map(|(run, of_run)| json_record(&format!("{prefix}{topic}.{run}"), Some(of_run))).collect()
+}
+
+pub fn retention_start_record(start_ms: i64) -> ConfigRecord {
+    json_record(RETENTION_START, Some(&start_ms))
 }
 
 pub fn rebootstrap_record(until_ms: Option<i64>) -> ConfigRecord {

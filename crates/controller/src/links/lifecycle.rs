@@ -1,10 +1,10 @@
 //! Creates, alters, pauses, repairs and deletes a link.
-use metadata::links::{Selection, link_record};
+use metadata::links::{Selection, link_record, retention_start_record};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
-    COPIED_CONFIGS, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair, TopicState,
-    Truncation, TruncationPurpose,
+    COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair,
+    TopicState, Truncation, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -132,6 +132,14 @@ pub(super) fn delete(draft: &mut ChangeDraft<'_>, deletes_mirrors: bool) -> Resu
     }
 
     delete_mirrors(draft, deletes_mirrors, |_| true)?;
+
+    // A copied offset has the time of its last change, and would expire at once without its group's entry.
+    let operations = &draft.image().operations;
+    let promoted = operations.groups_of_link(draft.name).filter(|(_, group)| group.state == GroupState::Promoted);
+    let start_ms = promoted.map(|(_, group)| group.since_ms).max();
+    if let Some(start_ms) = start_ms.filter(|ms| Some(*ms) > operations.link_retention_start_ms()) {
+        draft.records.push(retention_start_record(start_ms));
+    }
     draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
     draft.forget_deleted_promoted();
     draft.records.push(link_record(draft.name, None));
@@ -206,7 +214,7 @@ pub(super) fn mirror_again(
         source_id: repair.source_id.clone(),
         source_epoch: repair.source_epoch.max(linked.source_epoch),
         is_limited: repair.is_limited,
-        has_skipped_start: repair.skips_old_formats || linked.has_skipped_start && !is_new_copy(repair),
+        has_skipped_start: repair.skips_start || linked.has_skipped_start && !is_new_copy(repair),
         promotion: None,
         ..linked
     };

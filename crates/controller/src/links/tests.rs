@@ -139,7 +139,7 @@ fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
         source_epoch: SOURCE_EPOCH,
         since_ms: 1,
         is_limited: true,
-        skips_old_formats: false,
+        skips_start: false,
         promotion: Some(SourcePromotion { epoch: SOURCE_EPOCH, offsets: BTreeMap::from([(index, 5)]) }),
     }
 }

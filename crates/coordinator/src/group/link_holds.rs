@@ -61,7 +61,7 @@ impl<T> Groups<T> {
             Some(group) if matches!(group.state, GroupState::Expiring | GroupState::Promoted) => group.since_ms,
             Some(_) => i64::MAX,
             None if self.image.operations.has_links() && self.is_held(group_id) => i64::MAX,
-            None => i64::MIN,
+            None => self.image.operations.link_retention_start_ms().unwrap_or(i64::MIN),
         }
     }
 

@@ -90,7 +90,7 @@ impl Coordinator {
         let mut state = self.state.lock();
         let committed = state.committed.clone()?;
         let is_recent = self.context().now().since(reported_at) < IDLE_REPORT_INTERVAL;
-        let is_awaited = state.asked_at.is_some_and(|at| at >= reported_at);
+        let is_awaited = state.asked_at.is_some_and(|at| self.context().now().since(at) < IDLE_REPORT_INTERVAL);
         let has_all_topics = state.reports.keys().eq(&committed.inside);
         if !is_recent || is_awaited || !has_all_topics || state.obstacle.is_some() || state.waiting_since.is_some() {
             return None;

@@ -79,6 +79,10 @@ impl Coordinator {
             unmirrored.deleted_topics.clear();
             plan.obstacles.extend(unmirrored.sentences(name));
         }
+        if is_whole && plan.obstacles.is_empty() {
+            plan.obstacles
+                .extend(self.source.check_no_hidden_topic(&self.link.settings, &fresh.point.reading).await.err());
+        }
         plan.obstacles.truncate(OBSTACLES_MAX);
         plan.warnings.truncate(OBSTACLES_MAX);
 
@@ -141,6 +145,9 @@ impl Coordinator {
                 return Err(format!(
                     "The source has no batch for the last offsets of {name}-{index}. --accept-gap skips them."
                 ));
+            }
+            if ends.has_unexplained_start {
+                return Err(format!("{name}-{index} starts later here than at the source, which is being checked."));
             }
             if (ends.high_watermark, ends.log_end) != (source.high_watermark, source.high_watermark) {
                 return Err(format!(

@@ -20,12 +20,13 @@ use replication::partition::AppendError;
 use super::mirror::Mirror;
 use crate::batch_reads;
 use crate::context::Context;
-use crate::source::offsets::Bound;
 
 /// A mirror waits while its followers lack more than this.
 const UNREPLICATED_BYTES_MAX: u64 = 16 << 20;
 /// A compacted source that sends no batch for this long, although its end is higher, may have none.
 const GAP_AFTER: Duration = Duration::from_secs(2);
+/// Each step of a search for a comparable batch goes this many times further back.
+const SEARCH_FACTOR: i64 = 16;
 /// A mirror may always be this far behind a compacted source, or a topic with a tiny `delete.retention.ms` could never
 /// be copied.
 pub(crate) const COMPACTED_LAG_MS_MIN: i64 = 60_000;
@@ -37,10 +38,6 @@ pub(super) struct Cursor {
     position: Position,
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
-    /// The source's log start offset in its last response.
-    source_start: Option<Offset>,
-    /// The state of the mirror once its lack of the source's first records is explained.
-    after_start_check: Option<FetchState>,
     empty_since: Option<Instant>,
 }
 
@@ -48,6 +45,8 @@ pub(super) struct Cursor {
 enum Position {
     /// The source has yet to send this batch, which is the mirror's last.
     Comparing(BatchMark),
+    /// Compaction has removed that batch at the source, so its last one from this offset on is compared.
+    Searching(Offset),
     Following,
     /// The source's log starts at this offset, beyond the mirror's end. Its first batch may begin below it.
     Skipping(Offset),
@@ -69,15 +68,8 @@ impl Cursor {
         }
         let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| FetchError::Retry)?;
         let log = mirror.replica.log();
-        let mut cursor = Cursor {
-            mirror,
-            end: ends.log_end,
-            position: Position::Following,
-            source_end: None,
-            source_start: None,
-            after_start_check: None,
-            empty_since: None,
-        };
+        let mut cursor =
+            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, empty_since: None };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
             return Err(cursor.stop("was elected before it had all values of its compacted log", true));
@@ -124,7 +116,7 @@ impl Cursor {
         match self.position {
             Position::Comparing(_) => self.end - 1,
             Position::Following => self.end,
-            Position::Skipping(start) => start,
+            Position::Searching(from) | Position::Skipping(from) => from,
         }
     }
 
@@ -158,53 +150,6 @@ impl Cursor {
 
     /// Appends the batches of a response, and returns their size.
     pub async fn receive(
-        &mut self,
-        context: &Context,
-        data: PartitionData,
-        responded_ms: i64,
-    ) -> Result<usize, FetchError> {
-        let source_start = Offset(data.log_start_offset.max(0));
-        let size_bytes = self.receive_batches(context, data, responded_ms).await?;
-
-        // Local retention may pass the source's start at any time. It is known to be right until the rules change, which
-        // makes a new cursor, or until the source gets records back.
-        let is_new_start = self.source_start.replace(source_start).is_none_or(|known| source_start < known);
-        if is_new_start && source_start < self.mirror.replica.log().ends().tiered_start && !self.may_lack_start() {
-            self.after_start_check = Some(self.mirror.fetch_state());
-            self.mirror.set_fetch_state(FetchState::Unchecked);
-        }
-        Ok(size_bytes)
-    }
-
-    /// Whether a repair or `retention.bytes` explains a later start than the source's. The size of a tiered or compacted
-    /// log does not show what that limit has deleted.
-    fn may_lack_start(&self) -> bool {
-        let (rules, log) = (&self.mirror.rules, self.mirror.replica.log());
-        let is_at_limit = |limit: u64| rules.is_compacted || log.is_tiered() || log.size_bytes() >= limit;
-        rules.linked.has_skipped_start || rules.retention_bytes.is_some_and(is_at_limit)
-    }
-
-    /// The source's offset that [`Self::check_start`] needs, if that is due.
-    pub fn start_to_check(&self, now_ms: i64) -> Option<Bound> {
-        let first_unexpired = |retention_ms: i64| Bound::FirstSince(now_ms.saturating_sub(retention_ms));
-        self.after_start_check.as_ref().map(|_| self.mirror.rules.retention_ms.map_or(Bound::LogStart, first_unexpired))
-    }
-
-    /// Stops a mirror that lacks records which the source has and keeps. After a change of sides they would be deleted
-    /// there too.
-    pub fn check_start(&mut self, first_kept: Offset) -> Result<(), FetchError> {
-        let start = self.mirror.replica.log().ends().tiered_start;
-        if first_kept < start {
-            let text = format!(
-                "starts at offset {start}, but its source has records from {first_kept} on that have not expired"
-            );
-            return Err(self.stop(&text, true));
-        }
-        self.after_start_check.take().into_iter().for_each(|state| self.mirror.set_fetch_state(state));
-        Ok(())
-    }
-
-    async fn receive_batches(
         &mut self,
         context: &Context,
         data: PartitionData,
@@ -250,6 +195,7 @@ impl Cursor {
                 }
                 records = records.slice(BatchView::parse(&records).map_or(0, |batch| batch.size_bytes())..);
             }
+            Position::Searching(from) => return self.search(&records, from).await.map(|()| 0),
             _ if Offset(first.base_offset) < self.end => return Err(self.diverged()),
             Position::Skipping(_) if Offset(first.base_offset) > self.end => {
                 self.skip_to(context, Offset(first.base_offset))?
@@ -259,7 +205,7 @@ impl Cursor {
                             no topic ids, so it may have another topic of this name";
                 return Err(self.stop(text, true));
             }
-            // Compaction has removed the batch that was to be compared.
+            Position::Comparing(last) => return self.search(&[], Offset(last.base_offset)).await.map(|()| 0),
             _ => {}
         }
         self.position = Position::Following;
@@ -270,6 +216,33 @@ impl Cursor {
         self.note_empty_fetch(context.now());
         self.mirror.set_fetch_state(FetchState::Ok);
         Ok(size_bytes)
+    }
+
+    /// Compares the last of these batches that lies below the mirror's end. The source may have lost records before it was
+    /// compacted, and then differs from some offset on. Without such a batch, the search goes further back than `from`.
+    async fn search(&mut self, records: &[u8], from: Offset) -> Result<(), FetchError> {
+        let log = self.mirror.replica.log();
+        let start = self.mirror.progress.lock().source_log_start.max(log.ends().log_start);
+        let marks = Batches::new(records).map_while(Result::ok).map(|batch| mark_of(&batch));
+        let last = marks.filter(|it| it.record_count > 0 && (start.0..self.end.0).contains(&it.base_offset)).last();
+
+        let Some(last) = last else {
+            let earlier = self.end - (self.end - from).saturating_mul(SEARCH_FACTOR).min(self.end - start);
+            self.position = if earlier < from { Position::Searching(earlier) } else { Position::Following };
+            return Ok(());
+        };
+
+        let offset = Offset(last.base_offset);
+        let chunk = log.read_chunk(offset..offset.next()).await.ok().and_then(Result::ok);
+        let batches = chunk.ok_or_else(|| FetchError::Wait("its last batches cannot be read".to_owned()))?.batches;
+        let mut marks = Batches::new(&batches).map_while(Result::ok).map(|batch| mark_of(&batch));
+        let own = marks.find(|it| (it.base_offset..it.next_offset).contains(&offset.0));
+        if own.is_some_and(|own| own.compare(&last) == Likeness::Different) {
+            let text = format!("has another batch than its source at offset {offset}: the source has lost records");
+            return Err(self.stop(&text, true));
+        }
+        self.position = Position::Following;
+        Ok(())
     }
 
     fn receive_nothing(&mut self, now: Instant) {

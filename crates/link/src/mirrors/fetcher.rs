@@ -1,5 +1,4 @@
 //! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,12 +11,11 @@ use private_api::links::Extent;
 use protocol::fetch_response::FetchResponse;
 use protocol::metadata_request::MetadataRequest;
 use protocol::{ApiKey, Uuid};
-use record::Offset;
 use tokio::sync::Notify;
 
-use super::Mirrors;
 use super::cursor::FetchError;
 use super::session::{BACK_PRESSURE_POLL, BACKOFF_MAX, BACKOFF_MIN, Entry, Key, Partitions, Target};
+use super::{Mirrors, start_check};
 use crate::batch_reads;
 use crate::context::{Context, check_code};
 use crate::source::REQUEST_TIMEOUT;
@@ -29,6 +27,7 @@ const VERSION_MIN: i16 = 11;
 const IDS_SINCE: i16 = 13;
 const WAIT_MAX: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES: std::ops::RangeInclusive<usize> = (1 << 20)..=(32 << 20);
+const START_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const HALVINGS_MAX: u32 = 8;
 /// The longest throttle time of the source that is obeyed.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
@@ -83,6 +82,7 @@ impl Fetcher {
     async fn fetch_until_failure(&self, partitions: &mut Partitions) -> Result<Infallible, String> {
         let (context, source) = (self.context(), &self.mirrors.source);
         let connection = self.connect().await?;
+        let mut check_starts_at = context.now();
         loop {
             let ready_at = self.mirrors.rate.lock().ready_at(context.now());
             if ready_at > context.now() {
@@ -108,7 +108,10 @@ impl Fetcher {
 
             let throttle = Duration::from_millis(response.throttle_time_ms.max(0) as u64).min(THROTTLE_MAX);
             let in_doubt = self.receive(partitions, response, sent_ms).await;
-            self.check_starts(&connection, partitions).await.map_err(|error| source.describe(&error))?;
+            if context.now() >= check_starts_at {
+                self.check_starts(&connection, partitions).await.map_err(|error| source.describe(&error))?;
+                check_starts_at = context.now() + START_CHECK_INTERVAL;
+            }
             self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
             self.probe_gaps(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
@@ -177,9 +180,6 @@ impl Fetcher {
                 let outcome = cursor.receive(context, data, partitions.responded_ms).await;
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
-                if outcome.is_ok() && cursor.start_to_check(sent_ms).is_some() {
-                    partitions.late_starts.insert(key.clone());
-                }
                 match outcome {
                     Ok(size_bytes) => {
                         received_bytes += size_bytes as u64;
@@ -230,23 +230,15 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Asks the source whether the records have expired that it has, and a mirror no longer.
     async fn check_starts(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        let (keys, now_ms) = (std::mem::take(&mut partitions.late_starts), self.context().wall_ms());
-        let mut by_bound: BTreeMap<Bound, Vec<&Key>> = BTreeMap::new();
-        for key in &keys {
-            let bound = partitions.entries.get(key).and_then(|entry| entry.cursor.as_ref()?.start_to_check(now_ms));
-            bound.into_iter().for_each(|bound| by_bound.entry(bound).or_default().push(key));
-        }
+        let is_due = |entry: &Entry| {
+            let mirror = &entry.target.mirror;
+            entry.cursor.is_some() && mirror.unexplained_start().is_some()
+        };
+        let keys = partitions.entries.iter().filter(|(_, entry)| is_due(entry)).map(|(key, _)| key.clone()).collect();
 
-        for (bound, keys) in by_bound {
-            let positions: Vec<_> = keys.iter().map(|key| partitions.position_of(key)).collect();
-            for (key, found) in keys.into_iter().zip(offsets::list(connection, &positions, bound).await?) {
-                let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get_mut(key) else { continue };
-                if let Err(error) = found.map_err(FetchError::of_code).and_then(|it| cursor.check_start(Offset(it))) {
-                    self.handle_error(partitions, key.clone(), error);
-                }
-            }
+        for (key, error) in start_check::check(connection, partitions, keys, self.context().wall_ms()).await? {
+            self.handle_error(partitions, key, error);
         }
         Ok(())
     }

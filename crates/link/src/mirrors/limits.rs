@@ -131,7 +131,10 @@ async fn delete(context: &Context, mirror: &Mirror, start: Offset) -> Option<Off
     let ends = replica.ends(Some(mirror.epoch)).ok()?;
     let held_from = replica.log().held_from();
     planted!(FollowLogStartAtOnce => let held_from = held_from.filter(|_| false));
-    let start = start.min(ends.high_watermark).min(held_from.unwrap_or(start));
+
+    // The source may have got records back since the point was taken.
+    let source_start = mirror.progress.lock().source_log_start;
+    let start = start.min(source_start).min(ends.high_watermark).min(held_from.unwrap_or(start));
     if start <= ends.log_start {
         return None;
     }

@@ -9,6 +9,7 @@ use private_api::links::{FetchState, LinkedTopic, MirrorEnds, TopicState};
 use record::{LeaderEpoch, Offset, Timestamp, TopicId};
 use replication::Partition;
 
+use super::start_check::LateStart;
 use crate::context::Context;
 
 /// A producer that is refused retries within this time.
@@ -27,7 +28,10 @@ pub(super) struct Progress {
     pub caught_up_ms: i64,
     /// Whether `caught_up_ms` includes what the coordinator knows.
     pub has_heard_of_point: bool,
+    /// It is `Offset::NONE` until the source has told it.
     pub source_log_start: Offset,
+    /// The last late start that retention was found to explain.
+    pub explained_start: Option<LateStart>,
     pub skipped_end: Option<Offset>,
     refused_producer_at: Option<Instant>,
 }
@@ -74,7 +78,8 @@ impl Mirror {
             fetch_state: FetchState::Unchecked,
             caught_up_ms: rules.linked.since_ms,
             has_heard_of_point: false,
-            source_log_start: Offset::ZERO,
+            source_log_start: Offset::NONE,
+            explained_start: None,
             skipped_end: None,
             refused_producer_at: None,
         };
@@ -102,6 +107,16 @@ impl Mirror {
         progress.caught_up_ms = progress.caught_up_ms.max(at_ms);
     }
 
+    pub fn unexplained_start(&self) -> Option<LateStart> {
+        let own = self.replica.log().ends().tiered_start;
+        let progress = self.progress.lock();
+        let source = progress.source_log_start;
+
+        let is_late = !source.is_none() && source < own && !self.rules.linked.has_skipped_start;
+        let is_explained = progress.explained_start.is_some_and(|known| own <= known.own && known.source <= source);
+        (is_late && !is_explained).then_some(LateStart { own, source })
+    }
+
     pub fn report(&self, now: Instant) -> Option<MirrorEnds> {
         // The ends are read before the transactions, so every marker below them has been applied to those.
         let ends = self.replica.ends(Some(self.epoch)).ok()?;
@@ -111,6 +126,7 @@ impl Mirror {
             _ => self.fetch_state(),
         };
 
+        let has_unexplained_start = self.unexplained_start().is_some();
         let mut progress = self.progress.lock();
         if self.replica.take_refused_producer() {
             progress.refused_producer_at = Some(now);
@@ -124,6 +140,7 @@ impl Mirror {
             promotion_offset: log.promotion_offset().map(|offset| offset.0),
             skipped_end: progress.skipped_end.map(|offset| offset.0),
             fetch_state,
+            has_unexplained_start,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })
     }

@@ -6,6 +6,7 @@ mod limits;
 mod mirror;
 mod router;
 mod session;
+mod start_check;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -45,8 +45,6 @@ pub(super) struct Partitions {
     pub delayed: BTreeMap<Key, Instant>,
     /// The partitions for which the source has a higher end, and has sent no batch.
     pub possible_gaps: BTreeSet<Key>,
-    /// The partitions whose logs start later than their source's, for a reason that is yet to be found.
-    pub late_starts: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.

@@ -1,6 +1,7 @@
 //! The other cluster of a link, as a client sees it. Its address and its credentials are in a file of this broker, so
 //! that no request can send the credentials elsewhere.
 pub(crate) mod catalog;
+mod log_dirs;
 pub(crate) mod offsets;
 pub(crate) mod reading;
 

@@ -71,8 +71,8 @@ pub struct TopicRepair {
     /// The new value of [`super::LinkedTopic::since_ms`].
     pub since_ms: i64,
     pub is_limited: bool,
-    /// Whether a partition restarts beyond messages of the formats v0 and v1, which its source keeps.
-    pub skips_old_formats: bool,
+    /// Whether a partition is to start later than its source. See [`super::LinkedTopic::has_skipped_start`].
+    pub skips_start: bool,
     /// It is set for a reversal.
     pub promotion: Option<SourcePromotion>,
 }

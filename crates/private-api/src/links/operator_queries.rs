@@ -124,6 +124,11 @@ pub struct PromotedTopic {
     /// The highest of its partitions.
     pub leader_epoch: i32,
     pub promotion_epoch: i32,
+    pub is_failover: bool,
+    /// Whether this cluster's topic of that name is not the one that the other has mirrored.
+    pub is_replaced: bool,
+    /// Whether retention deletes records of this cluster's topic.
+    pub has_retention: bool,
     pub promoted_ms: i64,
     pub is_limited: bool,
     /// The log start offset and the promotion offset of each partition. The second is a guess unless it is the larger.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Link, NamePatterns, StopReason};
+use super::{Link, NamePatterns, Promotion, StopReason};
 use crate::Query;
 
 /// Reads the offsets of groups and the ends of partitions while no transaction commits. It needs DescribeConfigs on the
@@ -45,8 +45,9 @@ pub struct SourceTopic {
     pub role: SourceRole,
     /// When the source's own link has promoted the topic.
     pub promoted_ms: Option<i64>,
-    /// The leader epoch of that promotion.
-    pub promotion_epoch: i32,
+    pub promotion: Option<Promotion>,
+    /// The id of the topic that it has mirrored before that.
+    pub mirrored_id: Option<String>,
     /// A partition whose leader has not told its offsets is `None`.
     pub partitions: Vec<Option<SourcePartition>>,
 }
@@ -168,6 +169,9 @@ pub struct MirrorEnds {
     pub skipped_end: Option<i64>,
     #[serde(rename = "s")]
     pub fetch_state: FetchState,
+    /// Whether the log starts later than its source's, and retention is not yet known to be the reason.
+    #[serde(rename = "x", skip_serializing_if = "std::ops::Not::not")]
+    pub has_unexplained_start: bool,
     /// Whether a producer has been refused within the last minute.
     #[serde(rename = "w", skip_serializing_if = "std::ops::Not::not")]
     pub has_waiting_producer: bool,

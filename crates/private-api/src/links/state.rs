@@ -134,7 +134,8 @@ pub struct LinkedTopic {
     pub source_epoch: i32,
     /// Whether the last stable offset of the mirror stays at the recovery point.
     pub is_limited: bool,
-    /// Whether a repair has made a partition start later than its source, whose older records cannot be mirrored.
+    /// Whether a partition may start later than its source, whose first messages have the formats v0 and v1, or were
+    /// deleted here just before a switchover.
     #[serde(default)]
     pub has_skipped_start: bool,
     /// The last promotion, unless the topic has become a mirror since.

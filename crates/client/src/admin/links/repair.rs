@@ -40,7 +40,7 @@ pub async fn plan(
     let copies_again = copies_again || needs_new_copy || has_other_id;
 
     let (mut truncations, mut set_aside, mut warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
-    let (mut keeps_records, mut skips_old_formats) = (false, false);
+    let (mut keeps_records, mut skips_start) = (false, false);
     for index in 0..topic.partitions as i32 {
         let mut reader = MirrorReader::new(session, name, index);
         let mirror = reader.read_offsets(Side::Mirror).await?;
@@ -53,7 +53,7 @@ pub async fn plan(
         let removed = truncation.and_then(|truncation| SetAside::of(name, index, &log, truncation));
         keeps_records |= removed.as_ref().map_or(log.end, |removed| removed.from) > log.start;
         if let Some(Truncation::RestartAt(offset)) = truncation {
-            skips_old_formats |= reader.read_offsets(Side::Source).await?.log_start < offset;
+            skips_start |= reader.read_offsets(Side::Source).await?.log_start < offset;
             let end = log.end;
             warnings.push(format!("{name}/{index} skips the offsets {end} to {offset}, which cannot be mirrored."));
         }
@@ -66,7 +66,7 @@ pub async fn plan(
         truncations,
         source_id: first.topic_id,
         source_epoch: topic.linked.source_epoch,
-        skips_old_formats,
+        skips_start,
         promotion: None,
         since_ms: if keeps_records { topic.linked.since_ms } else { session.env.clock.wall_ms() },
         is_limited: first.is_limited,

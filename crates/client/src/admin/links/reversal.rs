@@ -59,7 +59,7 @@ pub async fn plan(
     let (mut repairs, mut set_aside, mut trimmed) = (Vec::new(), Vec::new(), Vec::new());
     for topic in &topics {
         let other = promoted[topic.name.as_str()];
-        let mut truncations = BTreeMap::new();
+        let (mut truncations, mut skips_start) = (BTreeMap::new(), false);
         let mut promotion = SourcePromotion { epoch: other.promotion_epoch, offsets: BTreeMap::new() };
         for (partition, id) in topic.partitions.iter().zip(partitions_of(topic)) {
             let log = bounds[&id].start..bounds[&id].end;
@@ -68,11 +68,21 @@ pub async fn plan(
 
             // The other side has no record of a partition that it lacks.
             let offsets = usize::try_from(partition.index).ok().and_then(|index| other.partitions.get(index));
-            let (other_log_start, promotion_offset) = offsets.copied().unwrap_or((0, 0));
+            let (other_log_start, promotion_offset) = offsets.copied().filter(|_| !other.is_replaced).unwrap_or((0, 0));
+
+            // DeleteRecords has run here, and the other side had not followed it yet. After a failover its applications
+            // may need those records again.
+            let is_purged = !other.has_retention && other_log_start < log.start;
+            skips_start |= is_purged && !other.is_failover && !other.is_replaced;
             if log.start < other_log_start && other_log_start < promotion_offset {
                 trimmed.push(format!("{} below offset {other_log_start}", partition_name(&id)));
             }
-            if let Some(truncation) = choose_truncation(&log, can_grow, other_log_start, promotion_offset) {
+
+            let truncation = match is_purged && other.is_failover {
+                true => Some(Truncation::To(0)),
+                false => choose_truncation(&log, can_grow, other_log_start, promotion_offset),
+            };
+            if let Some(truncation) = truncation {
                 truncations.insert(partition.index, truncation);
                 promotion.offsets.insert(partition.index, promotion_offset);
                 set_aside.extend(SetAside::of(&topic.name, partition.index, &log, truncation));
@@ -87,7 +97,7 @@ pub async fn plan(
             source_epoch: other.leader_epoch,
             since_ms: other.promoted_ms,
             is_limited: other.is_limited,
-            skips_old_formats: false,
+            skips_start,
             promotion: Some(promotion),
         });
     }

@@ -137,6 +137,47 @@ fn a_group_or_a_topic_that_the_other_cluster_hides_is_not_taken_for_a_missing_on
 }
 
 #[test]
+fn a_topic_that_the_source_has_always_hidden_is_not_left_behind() {
+    with_sites(1, &SASL, async |source, target| {
+        fill(&source).await;
+        source.ok("acl add --allow User:link --operation describe,describe-configs --cluster").await;
+        source.ok("acl add --allow User:link --operation read,describe-configs --topic orders").await;
+        use_password(&source, &target, "right-sesame").await;
+        target.create_link().await;
+
+        source.ok("topic create payments -p 1").await;
+        target.expect("link check dr", 1, "hides payments from the link").await;
+        target.expect("link verify dr", 1, "hides payments from the link").await;
+        target.expect("link promote dr --wait 10s", 11, "hides payments from the link").await;
+
+        target.ok("link alter dr --exclude-topics payments").await;
+        target.ok("link promote dr").await;
+    });
+}
+
+#[test]
+fn a_mirror_finds_a_restore_of_its_source_although_compaction_has_removed_its_last_batch_there() {
+    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |source, standby| {
+        let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
+        source.ok(&format!("topic create prices -p 1 {configs}")).await;
+        source.write("prices", 0, "a=1").await;
+        let backup = back_up(&source).await;
+        source.write("prices", 0, "b=1 c=1").await;
+        standby.create_link().await;
+        standby.ok("link pause dr").await;
+
+        restore(&source, backup).await;
+        source.write("prices", 0, "d=1 e=1 e=2").await;
+        source.sleep(6).await;
+        source.write("prices", 0, "f=1").await;
+        source.until("the source is compacted", async || !source.records("prices").await.contains("0@2:")).await;
+
+        standby.ok("link resume dr").await;
+        standby.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
+    });
+}
+
+#[test]
 fn a_topic_that_only_the_former_source_has_is_kept_and_does_not_block_the_failback() {
     with_sites(1, &[], async |east, west| {
         fill(&east).await;

@@ -261,7 +261,7 @@ fn a_mirror_stops_if_it_may_have_missed_the_abort_of_its_open_transaction() {
 #[test]
 fn a_mirror_stops_when_its_source_restores_records_whose_deletion_it_has_copied() {
     with_tiered_sites(async |east, west, _| {
-        east.ok(&format!("topic create orders -p 1 {TIERED}")).await;
+        east.ok(&format!("topic create orders -p 1 {TIERED} --set retention.bytes=1000000")).await;
         east.write("orders", 0, "a b c").await;
         west.create_link().await;
         east.sleep(10).await;
@@ -273,5 +273,18 @@ fn a_mirror_stops_when_its_source_restores_records_whose_deletion_it_has_copied(
         expect_set_aside();
         west.ok("link repair dr orders").await;
         assert_mirrored(&east, &west, "orders").await;
+    });
+}
+
+#[test]
+fn a_reversal_copies_a_topic_whole_that_was_created_again_in_the_lost_tail() {
+    with_sites(1, &[], async |east, west| {
+        lose_tail(&east, &west, "").await;
+        east.ok("topic delete orders").await;
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "other other").await;
+
+        east.expect("link reverse dr", 0, "2 records").await;
+        assert_mirrored(&west, &east, "orders").await;
     });
 }

@@ -249,6 +249,27 @@ fn health_reports_every_record_that_the_source_takes_after_the_promotion() {
     });
 }
 
+#[test]
+fn the_offsets_of_a_promoted_group_outlast_the_link_for_their_whole_retention() {
+    with_sites(1, &["offsets.retention.check.interval.ms=1000"], async |source, target| {
+        target.overrides.borrow_mut().push("offsets.retention.minutes=2".to_owned());
+        target.stop(1).await;
+        target.start([1]).await;
+        source.ok("topic create orders -p 1").await;
+        source.write("orders", 0, "a").await;
+        source.ok("group seek weekly --to 1 --topic orders").await;
+        target.create_link().await;
+        target.sleep(150).await;
+
+        target.ok("link promote dr").await;
+        target.ok("link delete dr").await;
+        target.sleep(60).await;
+        assert_eq!(target.offsets("weekly").await, json!([1]));
+        target.sleep(90).await;
+        assert!(!target.run("group list").await.out.contains("weekly"));
+    });
+}
+
 /// Sends a consumer's Fetch to a follower, with the given leader epoch or the current one.
 async fn hinted_leader(cluster: &Cluster, leader_epoch: Option<i32>) -> i32 {
     let session = cluster.session();

@@ -295,3 +295,27 @@ fn a_mirror_whose_retention_runs_ahead_of_its_source_s_goes_on() {
         assert_eq!((west.records("orders").await, west.topic_state("orders").await), ("0@2:c".into(), json!("mirror")));
     });
 }
+
+#[test]
+fn a_deletion_that_the_standby_has_not_followed_yet_stops_no_mirror_after_a_change_of_sides() {
+    for is_failover in [false, true] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create repartition -p 1 --set retention.ms=-1").await;
+            east.write("repartition", 0, "a b c").await;
+            west.create_link().await;
+
+            east.ok("topic trim repartition --to 2 --yes").await;
+            if is_failover {
+                expect_set_aside();
+                west.ok("link failover dr").await;
+                east.ok("link reverse dr").await;
+            } else {
+                west.ok(&switchover_from(&east)).await;
+            }
+            east.sleep(15).await;
+            east.catch_up().await;
+            assert_eq!(west.records("repartition").await, "0@0:a 0@1:b 0@2:c");
+            assert_eq!(east.records("repartition").await, if is_failover { "0@0:a 0@1:b 0@2:c" } else { "0@2:c" });
+        });
+    }
+}
