@@ -347,13 +347,19 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     let topics = promoted.map(|(name, topic, promoted_ms)| {
         let local_id = image.topics.by_name(name).map(|it| it.id.to_string());
         let config = image.topic_config(name, broker.node_id, broker.replicas.broker_configs());
+        let is_compacted_only_here =
+            config.cleanup.compact && topic.partitions.iter().flatten().all(|it| it.compacted_end.is_none());
+        let needs_new_copy = is_compacted_only_here
+            || is_replaced(topic.mirrored_id.as_ref(), local_id.as_ref())
+            || topic.promotion.is_some_and(|promotion| promotion.had_stopped);
+
         Ok(PromotedTopic {
             name: name.clone(),
             id: topic.id.clone(),
             leader_epoch: topic.partitions.iter().flatten().map(|it| it.leader_epoch).max().unwrap_or(0),
             promotion_epoch: topic.promotion.map_or(0, |promotion| promotion.epoch),
             is_failover: topic.promotion.is_some_and(|promotion| promotion.is_failover),
-            is_replaced: is_replaced(topic.mirrored_id.as_ref(), local_id.as_ref()),
+            needs_new_copy,
             has_retention: config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some()),
             promoted_ms,
             is_limited: *name != context.config.registry_topic,

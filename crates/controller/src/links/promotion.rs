@@ -71,7 +71,9 @@ fn open_topic(
     // The demotion of this cluster may be so recent that it still sends clients away.
     draft.end_rebootstrap();
 
-    let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover };
+    let had_stopped =
+        matches!(linked.state, TopicState::Stopped(_) | TopicState::Truncating(TruncationPurpose::Repair));
+    let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover, had_stopped };
     let since_ms = if state == TopicState::Promoted { draft.state.wall_ms } else { linked.since_ms };
     draft.set_topic(topic.id, LinkedTopic { state, since_ms, promotion: Some(promotion), ..linked });
     for (index, partition) in topic.partitions.iter() {

@@ -47,7 +47,11 @@ impl Coordinator {
         let is_chosen = |name: &String| is_whole || query.topics.contains(name);
         let chosen: Vec<_> =
             topics.iter().filter(|(name, (_, it))| is_chosen(name) && it.state != TopicState::Promoted).collect();
-        for (_, (topic, linked)) in &chosen {
+        for (name, (topic, linked)) in &chosen {
+            if !fresh.point.reading.topics.contains_key(*name) {
+                plan.warnings
+                    .push(format!("The source has no topic {name}. Its mirror opens with the records that it has."));
+            }
             plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query.accepts_gap).await.err());
         }
 

@@ -49,6 +49,12 @@ impl Source {
         let client = self.client().await?;
         let cluster = client.metadata(topics).await.map_err(|error| self.describe(&error))?;
         cluster_id.map_or(Ok(()), |expected| self.check_id(cluster.id.as_deref(), expected))?;
+
+        // A broker with ZooKeeper that has not heard from its controller says that no broker and no topic exists.
+        if cluster.brokers.is_empty() {
+            *self.opened.lock() = None;
+            return Err("one of its brokers has not loaded its metadata yet".to_owned());
+        }
         Ok((client, cluster))
     }
 

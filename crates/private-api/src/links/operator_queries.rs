@@ -125,8 +125,8 @@ pub struct PromotedTopic {
     pub leader_epoch: i32,
     pub promotion_epoch: i32,
     pub is_failover: bool,
-    /// Whether this cluster's topic of that name is not the one that the other has mirrored.
-    pub is_replaced: bool,
+    /// Whether this cluster's topic of that name may differ from the other's below the promotion offsets too.
+    pub needs_new_copy: bool,
     /// Whether retention deletes records of this cluster's topic.
     pub has_retention: bool,
     pub promoted_ms: i64,

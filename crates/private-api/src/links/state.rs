@@ -203,6 +203,9 @@ pub struct Promotion {
     pub local_producer_ids_end: i64,
     /// Whether the source may have had further records, so that the mirrored sequence numbers do not count.
     pub is_failover: bool,
+    /// Whether the mirror had stopped, so that it may differ from its source at any offset.
+    #[serde(default)]
+    pub had_stopped: bool,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]

@@ -68,12 +68,13 @@ pub async fn plan(
 
             // The other side has no record of a partition that it lacks.
             let offsets = usize::try_from(partition.index).ok().and_then(|index| other.partitions.get(index));
-            let (other_log_start, promotion_offset) = offsets.copied().filter(|_| !other.is_replaced).unwrap_or((0, 0));
+            let (other_log_start, promotion_offset) =
+                offsets.copied().filter(|_| !other.needs_new_copy).unwrap_or((0, 0));
 
             // DeleteRecords has run here, and the other side had not followed it yet. After a failover its applications
             // may need those records again.
             let is_purged = !other.has_retention && other_log_start < log.start;
-            skips_start |= is_purged && !other.is_failover && !other.is_replaced;
+            skips_start |= is_purged && !other.is_failover && !other.needs_new_copy;
             if log.start < other_log_start && other_log_start < promotion_offset {
                 trimmed.push(format!("{} below offset {other_log_start}", partition_name(&id)));
             }

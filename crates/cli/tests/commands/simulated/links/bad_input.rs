@@ -174,6 +174,12 @@ fn a_mirror_finds_a_restore_of_its_source_although_compaction_has_removed_its_la
 
         standby.ok("link resume dr").await;
         standby.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
+
+        // The operator keeps the mirror's records, so none of the source's can stay.
+        standby.ok("link failover dr").await;
+        expect_set_aside();
+        source.expect("link reverse dr", 0, "5 records of 1 partition").await;
+        assert_mirrored(&standby, &source, "prices").await;
     });
 }
 

@@ -288,3 +288,22 @@ fn a_reversal_copies_a_topic_whole_that_was_created_again_in_the_lost_tail() {
         assert_mirrored(&west, &east, "orders").await;
     });
 }
+
+#[test]
+fn a_reversal_copies_a_topic_whole_that_only_the_former_source_has_compacted() {
+    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |east, west| {
+        east.ok("topic create orders -p 1 --set segment.ms=1000 --set min.cleanable.dirty.ratio=0").await;
+        for record in ["k=a", "k=b", "l=c"] {
+            east.write("orders", 0, record).await;
+            east.sleep(2).await;
+        }
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        east.ok("config set topic orders cleanup.policy=compact --yes").await;
+        east.until("east is compacted", async || !east.records("orders").await.contains("0@0:")).await;
+
+        expect_set_aside();
+        east.ok("link reverse dr").await;
+        assert_mirrored(&west, &east, "orders").await;
+    });
+}
