@@ -16,6 +16,7 @@ use super::plan::Work;
 use super::policy::Policy;
 use super::remote::{OldestObject, Remote};
 use super::schema_barrier::SchemaBarrier;
+use crate::partition::LinkRole;
 use crate::repair::{set_damage_aside, set_restored_batches_aside};
 
 /// So much garbage is deleted before an upload, and shares its write of the head. More would delay the upload.
@@ -306,6 +307,13 @@ impl Job {
 
         // The compared batch was not committed. A former leader has such batches until it has truncated its log.
         if matches!(confirmed, Err(TierError::Conflict(_))) && high_watermark < tiered_end.min(log_end) {
+            return Err(TierError::Changed);
+        }
+
+        // A link truncates the bucket before the logs.
+        let is_linked_follower = self.source.epoch.is_none() && partition.link_role() != LinkRole::Unlinked;
+        let may_be_truncated = is_linked_follower && partition.matched_epoch() != partition.leader_epoch();
+        if matches!(confirmed, Err(TierError::Conflict(_))) && may_be_truncated {
             return Err(TierError::Changed);
         }
 
