@@ -55,6 +55,7 @@ pub(super) fn demote(
             source_epoch: 0,
             is_limited: false,
             has_skipped_start: false,
+            earlier_delete_retention: None,
             promotion: earlier.and_then(|linked| linked.promotion),
         };
         draft.set_topic(topic.id, linked);

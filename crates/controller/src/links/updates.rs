@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
-    Acl, COPIED_CONFIGS, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX, Phase,
-    TopicShape, TopicState, TopicVersion,
+    Acl, COPIED_CONFIGS, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX,
+    Phase, TopicShape, TopicState, TopicVersion,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -64,6 +64,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 source_epoch: shape.source_epoch,
                 is_limited: *is_limited,
                 has_skipped_start: false,
+                earlier_delete_retention: None,
                 promotion: None,
             };
             create_topic(draft, link, name, shape, *replication_factor, linked, room)
@@ -182,9 +183,13 @@ fn reshape_topic(
     room: &mut usize,
 ) -> Result<(), String> {
     let (topic, linked) = fetched_topic(draft, wanted)?;
-    if shape.source_epoch > linked.source_epoch {
+    let raised = LinkedTopic {
+        source_epoch: shape.source_epoch.max(linked.source_epoch),
+        earlier_delete_retention: raised_delete_retention(draft, &topic, shape).or(linked.earlier_delete_retention),
+        ..linked.clone()
+    };
+    if raised != linked {
         // The state is unchanged, and so is its version.
-        let raised = LinkedTopic { source_epoch: shape.source_epoch, ..linked };
         draft.records.push(metadata::links::topic_record(topic.id, Some(&raised)));
     }
 
@@ -218,6 +223,14 @@ fn reshape_topic(
     decision.response.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
     draft.adopt(&decision.draft);
     Ok(())
+}
+
+/// The topic's `delete.retention.ms`, if the source now has a higher one.
+fn raised_delete_retention(draft: &ChangeDraft<'_>, topic: &Topic, shape: &TopicShape) -> Option<EarlierValue> {
+    const KEY: &str = "delete.retention.ms";
+    let value_ms: i64 = draft.image().configs.value(&Resource::topic(&topic.name), KEY)?.parse().ok()?;
+    let wanted_ms: i64 = shape.configs.get(KEY)?.parse().ok()?;
+    (wanted_ms > value_ms).then_some(EarlierValue { value_ms, until_ms: draft.state.wall_ms })
 }
 
 fn set_group(draft: &mut ChangeDraft<'_>, id: &str, state: Option<GroupState>) -> Result<(), String> {

@@ -51,8 +51,10 @@ impl Coordinator {
                 let outcome = match idle_since.and_then(|since| self.take_repeated_point(since)) {
                     Some(repeated) => Box::pin(self.commit_again(&mut store, repeated)).await.map(|()| false),
                     None => {
-                        last_round = Some((revision, context.now()));
-                        Box::pin(self.run_round(&mut store)).await
+                        let began_at = context.now();
+                        let outcome = Box::pin(self.run_round(&mut store)).await;
+                        last_round = (outcome == Ok(false)).then_some((revision, began_at));
+                        outcome
                     }
                 };
                 let is_waiting = match outcome {
@@ -91,7 +93,7 @@ impl Coordinator {
         let committed = state.committed.clone()?;
         let is_recent = self.context().now().since(reported_at) < IDLE_REPORT_INTERVAL;
         let is_awaited = state.asked_at.is_some_and(|at| self.context().now().since(at) < IDLE_REPORT_INTERVAL);
-        let has_all_topics = state.reports.keys().eq(&committed.inside);
+        let has_all_topics = state.armed.is_empty() && state.reports.keys().eq(&committed.inside);
         if !is_recent || is_awaited || !has_all_topics || state.obstacle.is_some() || state.waiting_since.is_some() {
             return None;
         }

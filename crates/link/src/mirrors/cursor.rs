@@ -344,8 +344,14 @@ impl Cursor {
     /// The size of the first batches that may be appended. A batch that may not is an error only if it is the first.
     fn appendable_bytes(&self, records: &[u8], now_ms: i64) -> Result<usize, FetchError> {
         let rules = &self.mirror.rules;
-        let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
-        let may_miss_tombstones = rules.is_compacted && lag_ms > rules.delete_retention_ms.max(COMPACTED_LAG_MS_MIN);
+        let caught_up_ms = self.mirror.progress.lock().caught_up_ms;
+        let lag_ms = now_ms - caught_up_ms;
+        let was_behind = |until_ms: i64, limit_ms: i64| until_ms - caught_up_ms > limit_ms.max(COMPACTED_LAG_MS_MIN);
+        let was_behind_earlier =
+            rules.linked.earlier_delete_retention.is_some_and(|it| was_behind(it.until_ms, it.value_ms));
+        let may_miss_tombstones =
+            rules.is_compacted && (was_behind(now_ms, rules.delete_retention_ms) || was_behind_earlier);
+
         // A gap may have had the marker that aborts an open transaction, which its producer's next one would commit.
         let may_miss_marker = rules.is_compacted
             && lag_ms > rules.delete_retention_ms

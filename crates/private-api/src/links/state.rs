@@ -138,6 +138,9 @@ pub struct LinkedTopic {
     /// deleted here just before a switchover.
     #[serde(default)]
     pub has_skipped_start: bool,
+    /// A mirror that had not caught up before the last raise of `delete.retention.ms` is judged by the earlier value too.
+    #[serde(default)]
+    pub earlier_delete_retention: Option<EarlierValue>,
     /// The last promotion, unless the topic has become a mirror since.
     pub promotion: Option<Promotion>,
 }
@@ -184,6 +187,13 @@ pub enum Truncation {
     AtCommitFrom(i64),
     /// All records. The log continues at this offset, which lies beyond its end.
     RestartAt(i64),
+}
+
+/// A duration that a config had until some time.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct EarlierValue {
+    pub value_ms: i64,
+    pub until_ms: i64,
 }
 
 /// Where a reversal has truncated a partition. A client that has read beyond that in a lower epoch must go back.

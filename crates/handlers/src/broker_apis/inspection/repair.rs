@@ -42,6 +42,17 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         )));
     }
 
+    let linked = call.broker.image().linked_topic_by_name(&query.topic).map(|(_, linked)| linked);
+    let gives_up = query.give_up.iter().any(|(_, offsets)| !offsets.is_empty());
+    if let Some(linked) = linked.filter(|linked| gives_up && linked.state.is_fetched()) {
+        let (topic, link) = (&query.topic, linked.link);
+        let text = format!(
+            "{topic} is a mirror, whose source has these records. Run `ottla link repair {link} {topic} --copy-again`, or \
+             fail the link over first if the source is gone"
+        );
+        return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+    }
+
     // The command renews its consent twice a second, which is no further change.
     let changed = call.broker.replicas.allow_give_up(&query);
     let allowed = query.give_up.iter().filter(|(index, _)| changed.contains(index));

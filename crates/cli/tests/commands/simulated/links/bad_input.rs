@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use env::sim::disk::Disk;
+use private_api::repair::RepairTopic;
 use serde_json::json;
 
 use super::sites::{AUTHORIZER, assert_mirrored, expect_set_aside, has_set_aside, start_site, with_sites};
@@ -180,6 +181,57 @@ fn a_mirror_finds_a_restore_of_its_source_although_compaction_has_removed_its_la
         expect_set_aside();
         source.expect("link reverse dr", 0, "5 records of 1 partition").await;
         assert_mirrored(&standby, &source, "prices").await;
+    });
+}
+
+#[test]
+fn a_raise_of_delete_retention_does_not_hide_a_tombstone_that_a_waiting_mirror_has_missed() {
+    with_sites(
+        1,
+        &[SASL[0], SASL[1], SASL[2], SASL[3], SASL[4], SASL[5], "log.cleaner.backoff.ms=1000"],
+        async |source, standby| {
+            let configs = "cleanup.policy=compact segment.ms=1000 delete.retention.ms=5000 min.cleanable.dirty.ratio=0";
+            source.ok(&format!("topic create prices -p 1 --set {}", configs.replace(' ', " --set "))).await;
+            source.write("prices", 0, "a=1").await;
+            source.ok("acl add --allow User:link --operation describe,describe-configs --cluster").await;
+            source.ok("acl add --allow User:link --operation describe-configs,describe --topic prices").await;
+            let read = "--allow User:link --operation read --topic prices";
+            source.ok(&format!("acl add {read}")).await;
+            use_password(&source, &standby, "right-sesame").await;
+            standby.create_link().await;
+
+            // Without Read the mirror waits, while its configs are still copied.
+            source.ok(&format!("acl remove {read}")).await;
+            source.write("prices", 0, "a=").await;
+            for _ in 0..10 {
+                source.sleep(9).await;
+                source.write("prices", 0, "b=filler").await;
+            }
+            source.ok("config set topic prices delete.retention.ms=86400000 --yes").await;
+            standby.sleep(15).await;
+
+            source.ok(&format!("acl add {read}")).await;
+            standby.until_finding("mirror-stopped", &["may have missed tombstones"]).await;
+        },
+    );
+}
+
+#[test]
+fn a_mirror_gives_up_no_record_and_joins_the_point_of_an_idle_link_after_its_repair() {
+    with_sites(1, &[], async |source, standby| {
+        fill(&source).await;
+        standby.create_link().await;
+
+        let query = RepairTopic { topic: "orders".to_owned(), give_up: vec![(0, 0..1)], ..Default::default() };
+        let broker = standby.session().client().any().await.unwrap();
+        let response = broker.call(&client::inspect::request(&query).unwrap()).await.unwrap();
+        let refusal = client::inspect::result::<RepairTopic>(1, response).unwrap_err().to_string();
+        assert!(refusal.contains("ottla link repair dr orders --copy-again"), "{refusal}");
+
+        standby.sleep(30).await;
+        expect_set_aside();
+        standby.ok("link repair dr orders --copy-again").await;
+        standby.ok("link status dr --wait 8s").await;
     });
 }
 
