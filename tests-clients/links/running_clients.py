@@ -140,10 +140,10 @@ class RunningClients:
             print(file=process.stdin, flush=True)
         self.wait_for(lambda: set(self.producers) - self.ended, "all records are acknowledged")
 
-    def judge(self, log: Log, rewinds_to: list[int] | None = None) -> None:
+    def judge(self, log: Log) -> None:
         """Checks that the committed log has each acknowledged record once, and that each consumer has read all of it in order.
 
-        A group returns to its committed offsets when it joins again. Other consumers may repeat records only from `rewinds_to` on.
+        A group returns to its committed offsets when it joins again. Other consumers repeat no record.
         """
         self.wait_until_read(log)
         repeated: Counter[str] = Counter()
@@ -163,8 +163,7 @@ class RunningClients:
                 expect_same_records(first_reads, log[partition], f"what {name} has read from partition {partition}")
                 expect(read.count(read[0]) == 1, f"{name} has reset its position in partition {partition}")
                 again = [record.offset for record, count in Counter(read).items() if count > 1]
-                if again and name.endswith("-assigned"):
-                    expect(rewinds_to and min(again) >= rewinds_to[partition], f"{name} has gone back to {min(again)} in partition {partition}")
+                expect(not (again and name.endswith("-assigned")), f"{name} has gone back to {min(again, default=0)} in partition {partition}")
                 repeated[name] += len(again)
 
         print(f"# {sum(map(len, log))} records; consumers have read these again: {dict(+repeated)}", flush=True)

@@ -40,12 +40,10 @@ class Scenario:
             self.pair.west_firewall.close()
             self.clients.wait_for_progress()
 
-        ends: list[int] = []
         self.pair.reverse()
-        self.pair.switch_over(lambda _: ends.extend(end_offsets(self.west, TOPIC)), move_other_clients)
+        self.pair.switch_over(lambda _: None, move_other_clients)
         self.clients.stop_writing()
-        # A consumer that has stayed at west, and has read its new mirror, returns to the promotion offset at east.
-        self.clients.judge(read_log(self.east, TOPIC), rewinds_to=ends)
+        self.clients.judge(read_log(self.east, TOPIC))
 
 
 def running_clients_follow_a_failover_and_a_failback(east: Cluster) -> None:
