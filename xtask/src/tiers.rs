@@ -321,7 +321,6 @@ pub const LONG: &[Part] = &[
         FindBug("links --count 100 --transitions 1 --only failover --features --calm --shape plain --bug LimitByHighWatermark"),
         FindBug("links --count 60 --transitions 1 --only switchover --features --shape plain --bug PromoteInNextEpoch"),
         FindBug("links --count 20 --transitions 1 --only failover --features --calm --shape plain --bug ReadBeyondRecoveryPoint"),
-        FindBug("links --count 200 --transitions 1 --only switchover --features --shape plain --bug ReverseInNextEpoch"),
         FindBug("links --count 4 --transitions 0 --features --calm --shape plain --bug ServeHeldGroups"),
         FindBug("links --count 20 --transitions 1 --only switchover --features --calm --shape plain --bug ShareProducerIdsWithSource"),
         FindBug("links --count 20 --transitions 1 --only restored-source --features --calm --shape plain --bug SkipContinuityCheck"),

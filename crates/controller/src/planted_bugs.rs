@@ -37,8 +37,6 @@ planted_bugs::declare! {
     TrustRestoredDisk,
     /// A promotion raises the leader epoch only by one, so it may stay below the source's.
     PromoteInNextEpoch,
-    /// A reversal raises the leader epoch only by one, so the promoted cluster takes the mirror's epochs for old ones.
-    ReverseInNextEpoch,
     /// A cluster with a link goes on giving out the producer ids that its source uses too.
     ShareProducerIdsWithSource,
 }

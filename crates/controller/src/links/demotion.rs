@@ -5,7 +5,6 @@ use env::collections::Collect;
 use metadata::Topic;
 use metadata::links::{Selection, divergence_records, link_record, rebootstrap_record, topic_record};
 use metadata::schema_registry::{owner_record, released_record};
-use planted_bugs::planted;
 use private_api::links::{
     Divergence, GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, REVERSAL_EPOCH_GAP,
     SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState,
@@ -145,7 +144,6 @@ pub(super) fn reverse(
 fn begin_reversal_epoch(draft: &mut ChangeDraft<'_>, topic: &Topic, promotion: &SourcePromotion) -> Arc<Topic> {
     let next_epoch = highest_epoch(topic).saturating_add(1);
     let epoch = next_epoch.max(promotion.epoch.saturating_sub(REVERSAL_EPOCH_GAP));
-    planted!(ReverseInNextEpoch => let epoch = next_epoch);
     for (index, partition) in topic.partitions.iter() {
         draft.set_leader_epoch(topic.id, index, (**partition).clone(), LeaderEpoch(epoch));
     }
