@@ -48,7 +48,13 @@ impl Coordinator {
         let chosen: Vec<_> =
             topics.iter().filter(|(name, (_, it))| is_chosen(name) && it.state != TopicState::Promoted).collect();
         for (name, (topic, linked)) in &chosen {
-            if !fresh.point.reading.topics.contains_key(*name) {
+            // A broker of the source that is starting may list no topic, although it lists the other brokers.
+            let is_lacking = !fresh.point.reading.topics.contains_key(*name);
+            let is_in_doubt = linked.state == TopicState::Copying || fresh.point.reading.topics.is_empty();
+            if is_lacking && is_whole && is_in_doubt && linked.state.is_fetched() {
+                plan.obstacles
+                    .push(format!("The source does not list {name}. If it has deleted it, name it with --topic."));
+            } else if is_lacking {
                 plan.warnings
                     .push(format!("The source has no topic {name}. Its mirror opens with the records that it has."));
             }

@@ -47,6 +47,8 @@ enum Position {
     Comparing(BatchMark),
     /// Compaction has removed that batch at the source, so its last one from this offset on is compared.
     Searching(Offset),
+    /// The search has found an equal batch that ends here. Later ones may be in the source's next segment.
+    Scanning(Offset),
     Following,
     /// The source's log starts at this offset, beyond the mirror's end. Its first batch may begin below it.
     Skipping(Offset),
@@ -116,7 +118,7 @@ impl Cursor {
         match self.position {
             Position::Comparing(_) => self.end - 1,
             Position::Following => self.end,
-            Position::Searching(from) | Position::Skipping(from) => from,
+            Position::Searching(from) | Position::Scanning(from) | Position::Skipping(from) => from,
         }
     }
 
@@ -193,9 +195,15 @@ impl Cursor {
                 if first.compare(&last) == Likeness::Different || first.next_offset > last.next_offset {
                     return Err(self.diverged());
                 }
+                // An empty batch may stand for a whole gap, and so shows nothing.
+                if first.record_count == 0 && self.mirror.rules.is_compacted {
+                    return self.search(&[], Offset(last.base_offset)).await.map(|()| 0);
+                }
                 records = records.slice(BatchView::parse(&records).map_or(0, |batch| batch.size_bytes())..);
             }
-            Position::Searching(from) => return self.search(&records, from).await.map(|()| 0),
+            Position::Searching(from) | Position::Scanning(from) => {
+                return self.search(&records, from).await.map(|()| 0);
+            }
             _ if Offset(first.base_offset) < self.end => return Err(self.diverged()),
             Position::Skipping(_) if Offset(first.base_offset) > self.end => {
                 self.skip_to(context, Offset(first.base_offset))?
@@ -228,7 +236,8 @@ impl Cursor {
 
         let Some(last) = last else {
             let earlier = self.end - (self.end - from).saturating_mul(SEARCH_FACTOR).min(self.end - start);
-            self.position = if earlier < from { Position::Searching(earlier) } else { Position::Following };
+            let goes_back = earlier < from && !matches!(self.position, Position::Scanning(_));
+            self.position = if goes_back { Position::Searching(earlier) } else { Position::Following };
             return Ok(());
         };
 
@@ -241,7 +250,8 @@ impl Cursor {
             let text = format!("has another batch than its source at offset {offset}: the source has lost records");
             return Err(self.stop(&text, true));
         }
-        self.position = Position::Following;
+        let next = Offset(last.next_offset);
+        self.position = if from < next && next < self.end { Position::Scanning(next) } else { Position::Following };
         Ok(())
     }
 
