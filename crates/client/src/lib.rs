@@ -3,6 +3,7 @@
 
 pub mod admin;
 pub mod consumer;
+pub mod epoch_lookup;
 mod error;
 pub mod inspect;
 mod metadata_cache;

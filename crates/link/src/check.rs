@@ -57,7 +57,10 @@ impl Check {
                 .map_err(|error| self.source.describe(&error))?;
         }
 
-        let source = self.identify(&cluster).await?;
+        // Fetch 13 came with KIP-534.
+        let lacks_delete_horizons = client.any().await.map(|it| it.version_of(ApiKey::Fetch, 13..=13).is_err());
+        let lacks_delete_horizons = lacks_delete_horizons.map_err(|error| self.source.describe(&error))?;
+        let source = SourceCluster { lacks_delete_horizons, ..self.identify(&cluster).await? };
         self.result.source = Some(source.clone());
         let Some(settings) = settings else { return Ok(()) };
 
@@ -70,7 +73,7 @@ impl Check {
         let reading = self.source.read(&source, &query).await?;
         self.check_internal_topics();
         self.check_names(&reading);
-        self.check_configs(&reading).await?;
+        self.check_configs(&source, &reading).await?;
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
@@ -85,7 +88,6 @@ impl Check {
         // Ottla reports Kafka's default, and lets the kernel choose.
         if !source.is_atomic {
             self.check_send_buffer(&client, &cluster).await;
-            self.check_delete_horizons(&client).await;
         }
         Ok(())
     }
@@ -162,7 +164,7 @@ impl Check {
         }
     }
 
-    async fn check_configs(&mut self, reading: &SourceReading) -> Result<(), String> {
+    async fn check_configs(&mut self, source: &SourceCluster, reading: &SourceReading) -> Result<(), String> {
         let configs = self.source.topic_configs(&reading.topics.keys().collect::<Vec<_>>()).await?;
         let refused = some_of(configs.iter().filter(|(_, configs)| configs.is_err()).map(|(name, _)| name));
         if !refused.is_empty() {
@@ -172,10 +174,17 @@ impl Check {
             );
         }
 
+        let is_compacted =
+            |configs: &catalog::Configs| configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
+        if source.lacks_delete_horizons && configs.values().flatten().any(is_compacted) {
+            let text = "Kafka before 3.1 can remove old tombstones and abort markers during the first copy of a compacted \
+                        topic. So `ottla link verify --deep` must pass before its promotion.";
+            self.note(Severity::Info, text.to_owned());
+        }
+
         let forgets_soon = |configs: &catalog::Configs| {
             let retention_ms = configs.get("delete.retention.ms").and_then(|ms| ms.parse::<i64>().ok());
-            configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"))
-                && retention_ms.is_some_and(|ms| ms < COMPACTED_LAG_MS_MIN)
+            is_compacted(configs) && retention_ms.is_some_and(|ms| ms < COMPACTED_LAG_MS_MIN)
         };
         let hasty = some_of(configs.iter().filter(|(_, it)| it.as_ref().is_ok_and(forgets_soon)).map(|(name, _)| name));
         if !hasty.is_empty() {
@@ -268,15 +277,6 @@ impl Check {
         }
     }
 
-    /// Before KIP-534 a tombstone's age counts from its append, so it may vanish right after its value. Fetch 13 came with it.
-    async fn check_delete_horizons(&mut self, client: &Client) {
-        if client.any().await.is_ok_and(|connection| connection.version_of(ApiKey::Fetch, 13..=13).is_err()) {
-            let text = "Kafka before 3.1 can remove old tombstones and abort markers during the first copy of a compacted \
-                        topic. Only `ottla link verify --deep` finds that, so run it before the promotion.";
-            self.note(Severity::Warning, text.to_owned());
-        }
-    }
-
     /// A connection carries at most one send buffer in each round trip. The source need not tell its size.
     async fn check_send_buffer(&mut self, client: &Client, cluster: &Cluster) -> Option<()> {
         const KEY: &str = "socket.send.buffer.bytes";
@@ -360,6 +360,7 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
             promotion_epoch: topic.promotion.map_or(0, |promotion| promotion.epoch),
             is_failover: topic.promotion.is_some_and(|promotion| promotion.is_failover),
             needs_new_copy,
+            mirrored_epochs: topic.mirrored_epochs.clone(),
             has_retention: config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some()),
             promoted_ms,
             is_limited: *name != context.config.registry_topic,
@@ -384,6 +385,7 @@ fn atomic_source(reading: &SourceReading) -> SourceCluster {
         is_atomic: true,
         producer_id_ceiling: reading.producer_id_ceiling,
         schema_id_floor: reading.schema_id_floor,
+        lacks_delete_horizons: false,
     }
 }
 

@@ -1,19 +1,20 @@
 //! The state of cluster links, as entries of the [`OperationState`] with JSON values: `link.link.<name>`,
-//! `link.topic.<topic id>`, `link.group.<group id>`, `link.deleted.<name>.<topic>`, and for a run of partitions `link.truncations.<topic id>.<run>` and
-//! `link.divergences.<topic id>.<run>`. The entry of a promoted topic outlives its link.
+//! `link.topic.<topic id>`, `link.group.<group id>`, `link.deleted.<name>.<topic>`, and for a run of partitions
+//! `link.truncations.<topic id>.<run>`, `link.divergences.<topic id>.<run>` and `link.source-epochs.<topic id>.<run>`. The
+//! entry of a promoted topic outlives its link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use private_api::links::{
-    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, Truncation,
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, TopicState, Truncation,
 };
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Image, OperationState, PartitionId, Pattern, Topic};
+use crate::{Image, OperationState, PartitionId, Pattern, Resource, Topic};
 
 pub(crate) const PREFIX: &str = "link.";
 const LINK: &str = "link.link.";
@@ -22,9 +23,10 @@ const GROUP: &str = "link.group.";
 const DELETED: &str = "link.deleted.";
 const TRUNCATIONS: &str = "link.truncations.";
 const DIVERGENCES: &str = "link.divergences.";
+const SOURCE_EPOCHS: &str = "link.source-epochs.";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
-/// How many partitions share an entry of truncations or divergences.
+/// How many partitions share an entry.
 const RUN: i32 = 64;
 
 impl OperationState {
@@ -79,6 +81,27 @@ impl OperationState {
         self.of_partition(DIVERGENCES, id)
     }
 
+    /// The leader epoch of the topic's last reversal that has truncated a partition.
+    pub fn link_reversal_epoch(&self, topic: TopicId) -> Option<i32> {
+        self.of_topic::<Divergence>(DIVERGENCES, topic).into_values().next().map(|divergence| divergence.epoch)
+    }
+
+    /// The source's leader epoch of the last batch of a compacted mirror. It is stored about a second after the batch.
+    pub fn link_source_epoch(&self, id: PartitionId) -> Option<i32> {
+        self.of_partition(SOURCE_EPOCHS, id)
+    }
+
+    pub fn link_source_epochs(&self, topic: TopicId) -> BTreeMap<i32, i32> {
+        self.of_topic(SOURCE_EPOCHS, topic)
+    }
+
+    fn of_topic<T: DeserializeOwned>(&self, prefix: &str, topic: TopicId) -> BTreeMap<i32, T> {
+        let prefix = format!("{prefix}{topic}.");
+        let runs =
+            self.with_prefix(&prefix).filter_map(|(_, json)| serde_json::from_str::<BTreeMap<i32, T>>(json).ok());
+        runs.flatten().collect()
+    }
+
     fn of_partition<T: DeserializeOwned>(&self, prefix: &str, (topic, index): PartitionId) -> Option<T> {
         self.with_prefix(prefix).next()?;
         let json = self.get(&format!("{prefix}{topic}.{}", index / RUN))?;
@@ -115,6 +138,18 @@ impl OperationState {
     pub fn forget_link_divergences(&self, topic: TopicId) -> Vec<ConfigRecord> {
         self.deletions(&format!("{DIVERGENCES}{topic}."))
     }
+
+    pub fn forget_link_source_epochs(&self, topic: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{SOURCE_EPOCHS}{topic}."))
+    }
+
+    /// Builds the records of the runs that have one of these partitions.
+    pub fn change_link_source_epochs(&self, topic: TopicId, changed: &BTreeMap<i32, i32>) -> Vec<ConfigRecord> {
+        let mut epochs = self.link_source_epochs(topic);
+        epochs.retain(|index, _| changed.range(index / RUN * RUN..(index / RUN + 1) * RUN).next().is_some());
+        epochs.extend(changed);
+        records_by_run(SOURCE_EPOCHS, topic, &epochs)
+    }
 }
 
 impl Image {
@@ -132,6 +167,14 @@ impl Image {
     pub fn linked_topic_by_name(&self, name: &str) -> Option<(&Arc<Topic>, LinkedTopic)> {
         let topic = self.topics.by_name(name)?;
         Some((topic, self.operations.linked_topic(topic.id)?))
+    }
+
+    /// Whether the first copy of a mirror may have missed tombstones or abort markers, which only `verify --deep` finds.
+    pub fn needs_verification(&self, link: &Link, topic: &str, linked: &LinkedTopic) -> bool {
+        let policy = || self.configs.value(&Resource::topic(topic), "cleanup.policy");
+        let is_in_doubt =
+            link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons) && !linked.is_verified;
+        is_in_doubt && linked.state == TopicState::Mirror && policy().is_some_and(|policy| policy.contains("compact"))
     }
 }
 

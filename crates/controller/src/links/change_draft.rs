@@ -15,6 +15,9 @@ use record::{LeaderEpoch, TopicId};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 
+/// How long a consumer that has read a lost tail or a drill's records may stay away, and still be sent back.
+pub(super) const LOST_EPOCHS_MS: i64 = 7 * 24 * 3_600_000;
+
 pub(super) struct ChangeDraft<'a> {
     pub state: &'a ControllerState,
     /// The name of the link.
@@ -91,7 +94,7 @@ impl<'a> ChangeDraft<'a> {
         self.records.push(topic_record(id, Some(&LinkedTopic { version: self.version(), ..linked })));
     }
 
-    /// Orders truncations. Each comes with a new leader epoch, before which the leader applies it.
+    /// Orders truncations. They come with the topic's [`next_epoch`], before which each leader applies its own.
     pub fn truncate(
         &mut self,
         topic: &Topic,
@@ -106,9 +109,9 @@ impl<'a> ChangeDraft<'a> {
         self.set_topic(topic.id, LinkedTopic { state: TopicState::Truncating(purpose), ..linked });
         truncation_records(topic.id, truncations).into_iter().for_each(|record| self.records.push(record));
 
+        let epoch = LeaderEpoch(next_epoch(topic));
         for (index, partition) in topic.partitions.iter() {
             if purpose == TruncationPurpose::DrillStop || truncations.contains_key(&index) {
-                let epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
                 self.set_leader_epoch(
                     topic.id,
                     index,
@@ -184,6 +187,10 @@ impl<'a> ChangeDraft<'a> {
         whole.push(EndTransactionRecord::default());
         Ok((whole, self.warnings))
     }
+}
+
+pub(super) fn next_epoch(topic: &Topic) -> i32 {
+    highest_epoch(topic).saturating_add(1)
 }
 
 pub(crate) fn highest_epoch(topic: &Topic) -> i32 {

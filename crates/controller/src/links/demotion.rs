@@ -11,7 +11,7 @@ use private_api::links::{
 };
 use record::LeaderEpoch;
 
-use super::change_draft::{ChangeDraft, highest_epoch};
+use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, next_epoch};
 use super::lifecycle::{begin_mirroring, check_new, check_settings, mirror_again};
 
 const REBOOTSTRAP_MS: i64 = 300_000;
@@ -55,6 +55,8 @@ pub(super) fn demote(
             is_limited: false,
             has_skipped_start: false,
             earlier_delete_retention: None,
+            is_verified: false,
+            lost_epochs: earlier.as_ref().map(|linked| linked.lost_epochs.clone()).unwrap_or_default(),
             promotion: earlier.and_then(|linked| linked.promotion),
         };
         draft.set_topic(topic.id, linked);
@@ -116,12 +118,12 @@ pub(super) fn reverse(
     }
 
     for repair in topics {
-        let (topic, linked) = draft.topic(&repair.topic)?;
+        let (topic, mut linked) = draft.topic(&repair.topic)?;
         if linked.state != TopicState::Demoted {
             return Err(format!("The topic {} is not demoted. Run the command again.", topic.name));
         }
         let promotion = repair.promotion.as_ref().ok_or("The reversal lacks the other cluster's promotion offsets.")?;
-        let topic = begin_reversal_epoch(draft, &topic, promotion);
+        let topic = begin_reversal_epoch(draft, &topic, &mut linked, promotion);
         mirror_again(draft, &topic, linked, repair)?;
     }
     for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
@@ -141,13 +143,20 @@ pub(super) fn reverse(
 
 /// Raises the topic's leader epochs to the one that tells the clients of its new mirror from those of its lost tail, and
 /// stores where that tail begins. Returns the changed topic.
-fn begin_reversal_epoch(draft: &mut ChangeDraft<'_>, topic: &Topic, promotion: &SourcePromotion) -> Arc<Topic> {
-    let next_epoch = highest_epoch(topic).saturating_add(1);
-    let epoch = next_epoch.max(promotion.epoch.saturating_sub(REVERSAL_EPOCH_GAP));
+fn begin_reversal_epoch(
+    draft: &mut ChangeDraft<'_>,
+    topic: &Topic,
+    linked: &mut LinkedTopic,
+    promotion: &SourcePromotion,
+) -> Arc<Topic> {
+    let epoch = next_epoch(topic).max(promotion.epoch.saturating_sub(REVERSAL_EPOCH_GAP));
     for (index, partition) in topic.partitions.iter() {
         draft.set_leader_epoch(topic.id, index, (**partition).clone(), LeaderEpoch(epoch));
     }
 
+    if let Some(earlier) = draft.image().operations.link_reversal_epoch(topic.id) {
+        linked.lose_epochs(0..earlier, draft.state.wall_ms, LOST_EPOCHS_MS);
+    }
     let divergences = promotion.offsets.iter().map(|(index, &offset)| (*index, Divergence { epoch, offset }));
     let mut records = draft.image().operations.forget_link_divergences(topic.id);
     records.extend(divergence_records(topic.id, &divergences.collect_map()));

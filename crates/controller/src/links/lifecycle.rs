@@ -1,15 +1,15 @@
 //! Creates, alters, pauses, repairs and deletes a link.
-use metadata::links::{Selection, link_record, retention_start_record};
+use metadata::links::{Selection, link_record, retention_start_record, topic_record};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
     COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair,
-    TopicState, Truncation, TruncationPurpose,
+    TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 
-use super::change_draft::ChangeDraft;
+use super::change_draft::{ChangeDraft, next_epoch};
 use super::guards::forget_topic;
 use crate::mutation_quota::MutationQuota;
 use crate::{producer_ids, release_gate, topics};
@@ -18,6 +18,8 @@ use crate::{producer_ids, release_gate, topics};
 const SETTINGS_BYTES_MAX: usize = 24 << 10;
 /// How many topics a refusal names.
 const NAMED_MAX: usize = 10;
+/// How long a repair sends the mirror's consumers back. It is short, since those of the source have the same leader epochs.
+const REPAIRED_EPOCHS_MS: i64 = 600_000;
 
 pub(super) fn create(
     draft: &mut ChangeDraft<'_>,
@@ -187,13 +189,25 @@ fn delete_mirrors(
 pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Result<(), String> {
     draft.link_in(Phase::Mirroring, "repair a topic")?;
     for repair in repairs {
-        let (topic, linked) = draft.topic(&repair.topic)?;
+        let (topic, mut linked) = draft.topic(&repair.topic)?;
 
         // A running mirror may lack a tombstone, which only a new copy brings.
         if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy(repair) && linked.state.is_fetched()) {
             return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
         }
+        if repair.truncations.values().any(|it| matches!(it, Truncation::To(_))) {
+            linked.lose_epochs(0..next_epoch(&topic), draft.state.wall_ms, REPAIRED_EPOCHS_MS);
+        }
         mirror_again(draft, &topic, linked, repair)?;
+    }
+    Ok(())
+}
+
+pub(super) fn note_verified(draft: &mut ChangeDraft<'_>, topics: &[TopicVersion]) -> Result<(), String> {
+    for wanted in topics {
+        // The state is unchanged, and so is its version.
+        let (topic, linked) = draft.topic(wanted)?;
+        draft.records.push(topic_record(topic.id, Some(&LinkedTopic { is_verified: true, ..linked })));
     }
     Ok(())
 }
@@ -215,8 +229,12 @@ pub(super) fn mirror_again(
         source_epoch: repair.source_epoch.max(linked.source_epoch),
         is_limited: repair.is_limited,
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !is_new_copy(repair),
+        is_verified: false,
         promotion: None,
         ..linked
     };
+
+    // The command has compared what the partitions keep, and the source's epochs may be others from now on.
+    draft.image().operations.forget_link_source_epochs(topic.id).into_iter().for_each(|it| draft.records.push(it));
     draft.truncate(topic, linked, TruncationPurpose::Repair, &repair.truncations)
 }

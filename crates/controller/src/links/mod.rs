@@ -39,6 +39,7 @@ fn apply(draft: &mut ChangeDraft<'_>, change: &LinkChange) -> Result<(), String>
         LinkChange::Resume => lifecycle::set_paused(draft, false),
         LinkChange::Delete { deletes_mirrors } => lifecycle::delete(draft, *deletes_mirrors),
         LinkChange::Repair(topics) => lifecycle::repair(draft, topics),
+        LinkChange::NoteVerified(topics) => lifecycle::note_verified(draft, topics),
         LinkChange::Promote { topics, groups, is_whole } => promotion::promote(draft, topics, groups, *is_whole),
         LinkChange::FailOver { keeps_latest } => promotion::begin_failover(draft, *keeps_latest),
         LinkChange::StartDrill => promotion::start_drill(draft),

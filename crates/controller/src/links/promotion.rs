@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::Topic;
 use planted_bugs::planted;
 use private_api::links::{
-    GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, TopicState, TopicVersion, Truncation,
-    TruncationPurpose,
+    GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, REVERSAL_EPOCH_GAP, TopicState, TopicVersion,
+    Truncation, TruncationPurpose,
 };
 use record::LeaderEpoch;
 
-use super::change_draft::{ChangeDraft, highest_epoch};
+use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, highest_epoch, next_epoch};
 
 pub(super) fn promote(
     draft: &mut ChangeDraft<'_>,
@@ -56,7 +56,7 @@ fn open_topic(
     draft: &mut ChangeDraft<'_>,
     link: &Link,
     topic: &Topic,
-    linked: LinkedTopic,
+    mut linked: LinkedTopic,
     state: TopicState,
     is_failover: bool,
 ) -> Result<(), String> {
@@ -70,6 +70,11 @@ fn open_topic(
 
     // The demotion of this cluster may be so recent that it still sends clients away.
     draft.end_rebootstrap();
+
+    // The promotion tells the same, but only until this cluster is a mirror again.
+    if is_failover && state == TopicState::Promoted {
+        linked.lose_epochs(0..epoch - REVERSAL_EPOCH_GAP, draft.state.wall_ms, LOST_EPOCHS_MS);
+    }
 
     let had_stopped =
         matches!(linked.state, TopicState::Stopped(_) | TopicState::Truncating(TruncationPurpose::Repair));
@@ -131,7 +136,10 @@ pub(super) fn stop_drill(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
         _ => return Err(draft.wrong_phase(&link, "stop a drill")),
     }
 
-    for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Drill) {
+    for (topic, mut linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Drill) {
+        if let Some(promotion) = linked.promotion {
+            linked.lose_epochs(promotion.epoch..next_epoch(&topic), draft.state.wall_ms, LOST_EPOCHS_MS);
+        }
         draft.truncate(&topic, linked, TruncationPurpose::DrillStop, &BTreeMap::new())?;
     }
     for (id, _) in draft.groups().iter().filter(|(_, state)| *state == GroupState::Drill) {
@@ -179,8 +187,8 @@ pub(super) fn end_truncation(draft: &mut ChangeDraft<'_>, link: &Link, wanted: &
         _ => {
             // In the next epoch, share partitions load their lowered state, and leaders add late aborts to the object that
             // a truncation has written.
+            let epoch = LeaderEpoch(next_epoch(&topic));
             for (index, partition) in topic.partitions.iter() {
-                let epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
                 draft.set_leader_epoch(topic.id, index, (**partition).clone(), epoch);
             }
 

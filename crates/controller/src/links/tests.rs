@@ -35,7 +35,7 @@ fn source() -> SourceCluster {
         id: "the-source".to_owned(),
         is_atomic: true,
         producer_id_ceiling: SOURCE_CEILING,
-        schema_id_floor: 0,
+        ..SourceCluster::default()
     }
 }
 

@@ -65,6 +65,8 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 is_limited: *is_limited,
                 has_skipped_start: false,
                 earlier_delete_retention: None,
+                is_verified: *is_new,
+                lost_epochs: Vec::new(),
                 promotion: None,
             };
             create_topic(draft, link, name, shape, *replication_factor, linked, room)
@@ -84,6 +86,15 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             let (topic, linked) = fetched_topic(draft, topic)?;
             let since_ms = draft.state.wall_ms;
             draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, since_ms, ..linked });
+            Ok(())
+        }
+        LinkUpdate::NoteSourceEpochs { topic, epochs } => {
+            let (topic, _) = fetched_topic(draft, topic)?;
+            if let Some(index) = epochs.keys().find(|index| topic.partitions.find(**index).is_none()) {
+                return Err(format!("The topic {} has no partition {index}.", topic.name));
+            }
+            let records = draft.image().operations.change_link_source_epochs(topic.id, epochs);
+            records.into_iter().for_each(|record| draft.records.push(record));
             Ok(())
         }
         LinkUpdate::Stop { topic, reason, since_ms } => {

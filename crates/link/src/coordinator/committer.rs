@@ -130,8 +130,9 @@ impl Coordinator {
         let round = Round { image, topics, stored, latest, previous, reports, is_atomic: self.link.is_atomic() };
 
         // A refused update is planned again from the next image.
-        let updates: Vec<_> =
-            round.topics.iter().filter_map(|(name, (_, linked))| round.next_state(name, linked)).collect();
+        let epochs = round.topics.keys().filter_map(|name| round.new_source_epochs(name));
+        let states = round.topics.iter().filter_map(|(name, (_, linked))| round.next_state(name, linked));
+        let updates: Vec<_> = epochs.chain(states).collect();
         self.prepare_truncation_ends(store, &updates, &round.topics, &round.reports).await?;
         if !updates.is_empty()
             && let Err(reason) = self.update(updates).await
@@ -234,6 +235,17 @@ impl Round {
 
     fn has_all_reports(&self, name: &str) -> bool {
         self.reports.get(name).is_some_and(|reports| reports.len() == self.topics[name].0.partitions.len())
+    }
+
+    fn new_source_epochs(&self, name: &str) -> Option<LinkUpdate> {
+        let (topic, linked) = self.topics.get(name).filter(|(_, linked)| linked.state.is_fetched())?;
+        let reported = self.reports.get(name)?.iter().filter_map(|(index, ends)| Some((*index, ends.source_epoch?)));
+        let mut epochs: BTreeMap<i32, i32> = reported.collect_map();
+        epochs.first_key_value()?;
+
+        let stored = self.image.operations.link_source_epochs(topic.id);
+        epochs.retain(|index, epoch| stored.get(index) != Some(epoch));
+        (!epochs.is_empty()).then(|| LinkUpdate::NoteSourceEpochs { topic: version_of(name, linked), epochs })
     }
 
     fn next_state(&self, name: &str, linked: &LinkedTopic) -> Option<LinkUpdate> {

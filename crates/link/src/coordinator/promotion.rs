@@ -120,6 +120,11 @@ impl Coordinator {
         if !fresh.inside.contains(name) {
             return Err(format!("The first copy of {name} has not caught up."));
         }
+        if self.context().image().needs_verification(&self.link, name, linked) {
+            return Err(format!(
+                "The first copy of {name} may have missed tombstones. Run `ottla link verify {link} --deep --topic {name}`."
+            ));
+        }
 
         let is_final = partitions_of(found).all(|(_, partition)| partition.is_final);
         let is_demoted = found.role == private_api::links::SourceRole::Demoted;

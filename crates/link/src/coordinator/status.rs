@@ -220,6 +220,17 @@ impl Coordinator {
             );
             notices.push(Notice::new(Code::LinkBehind, text));
         }
+
+        let image = self.context().image();
+        let unverified =
+            topics.iter().filter(|(topic, (_, linked))| image.needs_verification(&self.link, topic, linked));
+        let unverified = some_of(unverified.map(|(topic, _)| topic));
+        if !unverified.is_empty() {
+            let text = format!(
+                "the first copy of {unverified} from Kafka before 3.1 may have missed tombstones; run `ottla link verify {name} --deep`"
+            );
+            notices.push(Notice::new(Code::LinkIncomplete, text));
+        }
         notices.extend(Code::LinkIncomplete.notices(state.unmirrored.sentences(name)));
     }
 

@@ -1,5 +1,9 @@
 //! Where a mirror goes on in its source's log. A new cursor first fetches the mirror's last batch again, and compares
 //! the two. A source that differs stops the mirror, which may have the only copy of its records.
+//!
+//! If compaction has changed that batch, two other checks must pass. The last batch that is left below the mirror's end must
+//! be equal, which also finds a source that was restored from a snapshot of its disks and uses its leader epochs again. And
+//! the batch's leader epoch must not end below the mirror's end, which also finds records that compaction has removed.
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +15,11 @@ use env::Instant;
 use planted_bugs::planted;
 use private_api::links::{BatchMark, FetchState, Likeness, StopReason, TopicState};
 use protocol::fetch_response::PartitionData;
+use protocol::offset_for_leader_epoch_response::EpochEndOffset;
 use protocol::{ErrorCode, Records};
 use record::builder::end_txn_marker;
 use record::control_records::EndTxnMarker;
-use record::{BatchError, BatchMut, BatchView, Batches, Offset, Timestamp};
+use record::{BatchError, BatchMut, BatchView, Batches, LeaderEpoch, Offset, Timestamp};
 use replication::partition::AppendError;
 
 use super::mirror::Mirror;
@@ -39,6 +44,8 @@ pub(super) struct Cursor {
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
     empty_since: Option<Instant>,
+    /// The source's leader epoch of the mirror's last batch. A mirror has none after a repair or a reversal.
+    source_epoch: Option<LeaderEpoch>,
 }
 
 #[derive(Clone, Copy)]
@@ -49,6 +56,8 @@ enum Position {
     Searching(Offset),
     /// The search has found an equal batch that ends here. Later ones may be in the source's next segment.
     Scanning(Offset),
+    /// The source has yet to tell where this leader epoch ends.
+    Validating(LeaderEpoch),
     Following,
     /// The source's log starts at this offset, beyond the mirror's end. Its first batch may begin below it.
     Skipping(Offset),
@@ -70,8 +79,12 @@ impl Cursor {
         }
         let ends = mirror.replica.ends(Some(mirror.epoch)).map_err(|_| FetchError::Retry)?;
         let log = mirror.replica.log();
-        let mut cursor =
-            Cursor { mirror, end: ends.log_end, position: Position::Following, source_end: None, empty_since: None };
+        let stored =
+            || context.image().operations.link_source_epoch((mirror.rules.id, mirror.index())).map(LeaderEpoch);
+        let fetched = mirror.progress.lock().source_epoch;
+        let source_epoch = fetched.or_else(stored);
+        let (end, position) = (ends.log_end, Position::Following);
+        let mut cursor = Cursor { mirror, end, position, source_end: None, empty_since: None, source_epoch };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
             return Err(cursor.stop("was elected before it had all values of its compacted log", true));
@@ -97,10 +110,52 @@ impl Cursor {
 
         // An empty batch may be the mirror's own, for a gap.
         let last = Batches::new(&batches).map_while(Result::ok).last().map(|batch| mark_of(&batch));
-        if let Some(last) = last.filter(|last| last.record_count > 0 && last.next_offset == ends.log_end.0) {
-            cursor.position = Position::Comparing(last);
+        match last.filter(|last| last.record_count > 0 && last.next_offset == ends.log_end.0) {
+            Some(last) => cursor.position = Position::Comparing(last),
+            None if ends.log_start < ends.log_end && cursor.mirror.rules.is_compacted => {
+                cursor.begin_validation(context.now())
+            }
+            None => {}
         }
         Ok(cursor)
+    }
+
+    fn begin_validation(&mut self, now: Instant) {
+        match self.source_epoch {
+            Some(epoch) => self.position = Position::Validating(epoch),
+            None => self.begin_following(now),
+        }
+    }
+
+    /// A session says no more about a partition until it has new records, so its last response counts as an empty one.
+    fn begin_following(&mut self, now: Instant) {
+        self.position = Position::Following;
+        if self.source_end.is_some() {
+            self.receive_nothing(now);
+        }
+    }
+
+    pub fn epoch_to_validate(&self) -> Option<LeaderEpoch> {
+        if let Position::Validating(epoch) = self.position { Some(epoch) } else { None }
+    }
+
+    /// Decides by the source's response to OffsetForLeaderEpoch for [`Self::epoch_to_validate`].
+    pub fn validate(&mut self, found: &EpochEndOffset, now: Instant) -> Result<(), FetchError> {
+        if found.error_code != 0 {
+            return Err(FetchError::of_code(found.error_code));
+        }
+        let epoch = self.epoch_to_validate().expect("the fetcher has asked for it");
+        if LeaderEpoch(found.leader_epoch) != epoch || Offset(found.end_offset) < self.end {
+            let text = format!(
+                "ends at offset {} in its source's leader epoch {}, which does not reach that offset there. Compaction has \
+                 left no batch to compare, and the source may have lost records",
+                self.end, epoch.0
+            );
+            return Err(self.stop(&text, true));
+        }
+
+        self.begin_following(now);
+        Ok(())
     }
 
     /// The source has had nothing new until `responded_ms`, if it had nothing in its last response about this partition.
@@ -117,7 +172,7 @@ impl Cursor {
     pub fn fetch_offset(&self) -> Offset {
         match self.position {
             Position::Comparing(_) => self.end - 1,
-            Position::Following => self.end,
+            Position::Validating(_) | Position::Following => self.end,
             Position::Searching(from) | Position::Scanning(from) | Position::Skipping(from) => from,
         }
     }
@@ -139,6 +194,10 @@ impl Cursor {
 
     /// `is_empty` says that a request for this partition alone has got no batch and no error.
     pub fn note_probe(&mut self, is_empty: bool, now: Instant) {
+        if is_empty && !matches!(self.position, Position::Following | Position::Skipping(_)) {
+            return self.begin_validation(now);
+        }
+
         self.empty_since = (!is_empty).then_some(now);
         if let Some(source_end) = self.source_end.filter(|_| is_empty) {
             self.position = Position::Following;
@@ -181,8 +240,8 @@ impl Cursor {
             Some(Records::InMemory(bytes)) => bytes,
             _ => Bytes::new(),
         };
-        let first = match BatchView::parse(&records) {
-            Ok(first) => mark_of(&first),
+        let batch = match BatchView::parse(&records) {
+            Ok(batch) => batch,
             Err(BatchError::Truncated { .. }) => {
                 self.receive_nothing(context.now());
                 return Ok(0);
@@ -190,19 +249,21 @@ impl Cursor {
             Err(error) => return Err(self.unreadable(&error)),
         };
 
+        let first = mark_of(&batch);
         match self.position {
-            Position::Comparing(last) if first.base_offset < last.next_offset => {
-                if first.compare(&last) == Likeness::Different || first.next_offset > last.next_offset {
-                    return Err(self.diverged());
+            Position::Comparing(last) if first.base_offset < last.next_offset => match first.compare(&last) {
+                Likeness::Equal => {
+                    self.mirror.progress.lock().source_epoch = Some(batch.partition_leader_epoch());
+                    records = records.slice(batch.size_bytes()..);
                 }
-                // An empty batch may stand for a whole gap, and so shows nothing.
-                if first.record_count == 0 && self.mirror.rules.is_compacted {
-                    return self.search(&[], Offset(last.base_offset)).await.map(|()| 0);
+                Likeness::Unknown if first.next_offset <= last.next_offset => {
+                    return self.search(&[], Offset(last.base_offset), context.now()).await.map(|()| 0);
                 }
-                records = records.slice(BatchView::parse(&records).map_or(0, |batch| batch.size_bytes())..);
-            }
+                _ => return Err(self.diverged()),
+            },
+            Position::Validating(_) => return Ok(0),
             Position::Searching(from) | Position::Scanning(from) => {
-                return self.search(&records, from).await.map(|()| 0);
+                return self.search(&records, from, context.now()).await.map(|()| 0);
             }
             _ if Offset(first.base_offset) < self.end => return Err(self.diverged()),
             Position::Skipping(_) if Offset(first.base_offset) > self.end => {
@@ -213,7 +274,9 @@ impl Cursor {
                             no topic ids, so it may have another topic of this name";
                 return Err(self.stop(text, true));
             }
-            Position::Comparing(last) => return self.search(&[], Offset(last.base_offset)).await.map(|()| 0),
+            Position::Comparing(last) => {
+                return self.search(&[], Offset(last.base_offset), context.now()).await.map(|()| 0);
+            }
             _ => {}
         }
         self.position = Position::Following;
@@ -228,7 +291,7 @@ impl Cursor {
 
     /// Compares the last of these batches that lies below the mirror's end. The source may have lost records before it was
     /// compacted, and then differs from some offset on. Without such a batch, the search goes further back than `from`.
-    async fn search(&mut self, records: &[u8], from: Offset) -> Result<(), FetchError> {
+    async fn search(&mut self, records: &[u8], from: Offset, now: Instant) -> Result<(), FetchError> {
         let log = self.mirror.replica.log();
         let start = self.mirror.progress.lock().source_log_start.max(log.ends().log_start);
         let marks = Batches::new(records).map_while(Result::ok).map(|batch| mark_of(&batch));
@@ -236,13 +299,15 @@ impl Cursor {
 
         let Some(last) = last else {
             let earlier = self.end - (self.end - from).saturating_mul(SEARCH_FACTOR).min(self.end - start);
-            let goes_back = earlier < from && !matches!(self.position, Position::Scanning(_));
-            self.position = if goes_back { Position::Searching(earlier) } else { Position::Following };
+            match earlier < from && !matches!(self.position, Position::Scanning(_)) {
+                true => self.position = Position::Searching(earlier),
+                false => self.begin_validation(now),
+            }
             return Ok(());
         };
 
         let offset = Offset(last.base_offset);
-        let chunk = log.read_chunk(offset..offset.next()).await.ok().and_then(Result::ok);
+        let chunk = log.read_chunk(offset..self.end).await.ok().and_then(Result::ok);
         let batches = chunk.ok_or_else(|| FetchError::Wait("its last batches cannot be read".to_owned()))?.batches;
         let mut marks = Batches::new(&batches).map_while(Result::ok).map(|batch| mark_of(&batch));
         let own = marks.find(|it| (it.base_offset..it.next_offset).contains(&offset.0));
@@ -251,7 +316,10 @@ impl Cursor {
             return Err(self.stop(&text, true));
         }
         let next = Offset(last.next_offset);
-        self.position = if from < next && next < self.end { Position::Scanning(next) } else { Position::Following };
+        match from < next && next < self.end {
+            true => self.position = Position::Scanning(next),
+            false => self.begin_validation(now),
+        }
         Ok(())
     }
 
@@ -333,7 +401,7 @@ impl Cursor {
         let replica = self.mirror.replica.clone();
         let mut appended_bytes = 0;
         loop {
-            let size_bytes = self.appendable_bytes(&records, context.wall_ms())?;
+            let (size_bytes, last_epoch) = self.appendable(&records, context.wall_ms())?;
             if size_bytes == 0 {
                 return Ok(appended_bytes);
             }
@@ -348,11 +416,13 @@ impl Cursor {
             replica.wait_for_space(size_bytes).await?;
             self.end = replica.append_mirrored(self.mirror.epoch, self.end, &batches, Timestamp(context.wall_ms()))?;
             appended_bytes += size_bytes;
+            self.mirror.progress.lock().source_epoch = Some(last_epoch);
         }
     }
 
-    /// The size of the first batches that may be appended. A batch that may not is an error only if it is the first.
-    fn appendable_bytes(&self, records: &[u8], now_ms: i64) -> Result<usize, FetchError> {
+    /// The size of the first batches that may be appended, and the leader epoch of their last. A batch that may not is an
+    /// error only if it is the first.
+    fn appendable(&self, records: &[u8], now_ms: i64) -> Result<(usize, LeaderEpoch), FetchError> {
         let rules = &self.mirror.rules;
         let caught_up_ms = self.mirror.progress.lock().caught_up_ms;
         let lag_ms = now_ms - caught_up_ms;
@@ -367,7 +437,7 @@ impl Cursor {
             && lag_ms > rules.delete_retention_ms
             && self.mirror.replica.log().first_undecided_offset().is_some();
 
-        let (mut size_bytes, mut expected) = (0, self.end);
+        let (mut size_bytes, mut expected, mut last_epoch) = (0, self.end, LeaderEpoch::NONE);
         for batch in Batches::new(records) {
             let batch = match batch {
                 Ok(batch) => batch,
@@ -395,9 +465,9 @@ impl Cursor {
             }
 
             size_bytes += batch.size_bytes();
-            expected = batch.next_offset();
+            (expected, last_epoch) = (batch.next_offset(), batch.partition_leader_epoch());
         }
-        Ok(size_bytes)
+        Ok((size_bytes, last_epoch))
     }
 
     fn unreadable(&self, error: &BatchError) -> FetchError {

@@ -1,16 +1,18 @@
 //! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::{Address, CallError, Connection};
+use client::{Address, CallError, Connection, epoch_lookup};
 use env::collections::Collect;
 use env::sync::Mutex;
 use private_api::links::Extent;
 use protocol::fetch_response::FetchResponse;
 use protocol::metadata_request::MetadataRequest;
 use protocol::{ApiKey, Uuid};
+use record::TopicPartition;
 use tokio::sync::Notify;
 
 use super::cursor::FetchError;
@@ -114,6 +116,7 @@ impl Fetcher {
             }
             self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
             self.probe_gaps(&connection, partitions).await.map_err(|error| source.describe(&error))?;
+            self.validate(&connection, partitions).await.map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
                 context.sleep(throttle).await;
             }
@@ -178,6 +181,9 @@ impl Fetcher {
 
                 let from = cursor.fetch_offset();
                 let outcome = cursor.receive(context, data, partitions.responded_ms).await;
+                if cursor.epoch_to_validate().is_some() {
+                    partitions.unvalidated.insert(key.clone());
+                }
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
                 match outcome {
@@ -231,13 +237,7 @@ impl Fetcher {
     }
 
     async fn check_starts(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        let is_due = |entry: &Entry| {
-            let mirror = &entry.target.mirror;
-            entry.cursor.is_some() && mirror.unexplained_start().is_some()
-        };
-        let keys = partitions.entries.iter().filter(|(_, entry)| is_due(entry)).map(|(key, _)| key.clone()).collect();
-
-        for (key, error) in start_check::check(connection, partitions, keys, self.context().wall_ms()).await? {
+        for (key, error) in start_check::check(connection, partitions, self.context().wall_ms()).await? {
             self.handle_error(partitions, key, error);
         }
         Ok(())
@@ -255,7 +255,35 @@ impl Fetcher {
                 cursor.note_probe(read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty())), now);
             }
             partitions.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
+            partitions.unvalidated.extend(cursor.epoch_to_validate().map(|_| key.clone()));
             partitions.possible_gaps.extend(cursor.lacks_batches().then_some(key));
+        }
+        Ok(())
+    }
+
+    async fn validate(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
+        let mut asked = BTreeMap::new();
+        for key in std::mem::take(&mut partitions.unvalidated) {
+            let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get(&key) else { continue };
+            if let Some(epoch) = cursor.epoch_to_validate() {
+                asked.insert(TopicPartition::new(&*key.0, key.1), ((target.leader_epoch, epoch.0), key));
+            }
+        }
+        if asked.is_empty() {
+            return Ok(());
+        }
+
+        let request = epoch_lookup::request(asked.keys(), |partition| asked[partition].0);
+        let response = connection.call_within(&request, epoch_lookup::VERSIONS, REQUEST_TIMEOUT).await?;
+        let found = epoch_lookup::results(response);
+
+        for (partition, (_, key)) in asked {
+            let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
+            let found = found.get(&partition).ok_or(FetchError::Retry);
+            match found.and_then(|found| cursor.validate(found, self.context().now())) {
+                Ok(()) => partitions.possible_gaps.extend(cursor.lacks_batches().then_some(key)),
+                Err(error) => self.handle_error(partitions, key, error),
+            }
         }
         Ok(())
     }

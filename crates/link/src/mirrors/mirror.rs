@@ -33,6 +33,8 @@ pub(super) struct Progress {
     /// The last late start that retention was found to explain.
     pub explained_start: Option<LateStart>,
     pub skipped_end: Option<Offset>,
+    /// The source's leader epoch of the last batch, once that was appended or found to be equal.
+    pub source_epoch: Option<LeaderEpoch>,
     refused_producer_at: Option<Instant>,
 }
 
@@ -81,6 +83,7 @@ impl Mirror {
             source_log_start: Offset::NONE,
             explained_start: None,
             skipped_end: None,
+            source_epoch: None,
             refused_producer_at: None,
         };
         Self { replica, epoch, rules, progress: Mutex::new(progress) }
@@ -139,6 +142,7 @@ impl Mirror {
             first_undecided_offset: log.first_undecided_offset().map(|offset| offset.0),
             promotion_offset: log.promotion_offset().map(|offset| offset.0),
             skipped_end: progress.skipped_end.map(|offset| offset.0),
+            source_epoch: progress.source_epoch.filter(|_| self.rules.is_compacted).map(|epoch| epoch.0),
             fetch_state,
             has_unexplained_start,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),

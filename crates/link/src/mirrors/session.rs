@@ -45,6 +45,8 @@ pub(super) struct Partitions {
     pub delayed: BTreeMap<Key, Instant>,
     /// The partitions for which the source has a higher end, and has sent no batch.
     pub possible_gaps: BTreeSet<Key>,
+    /// The partitions whose last leader epoch is to be looked up at the source.
+    pub unvalidated: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.
@@ -126,7 +128,10 @@ impl Partitions {
             let opened = concurrently(closed.iter().map(open)).await;
             for (key, opened) in closed.into_iter().zip(opened) {
                 match opened {
-                    Ok(cursor) => self.entries.get_mut(key).expect("it was just opened").cursor = Some(cursor),
+                    Ok(cursor) => {
+                        self.unvalidated.extend(cursor.epoch_to_validate().map(|_| key.clone()));
+                        self.entries.get_mut(key).expect("it was just opened").cursor = Some(cursor);
+                    }
                     Err(error) => self.handle_error(key.clone(), error, now),
                 }
             }

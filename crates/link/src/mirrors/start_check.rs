@@ -11,16 +11,15 @@ use super::mirror::Mirror;
 use super::session::{Key, Partitions};
 use crate::source::offsets::{self, Bound};
 
-/// Checks those of these partitions that need it, and returns the ones that fail.
+/// Checks the partitions that need it, and returns the ones that fail.
 pub(super) async fn check(
     connection: &Connection,
     partitions: &Partitions,
-    keys: Vec<Key>,
     now_ms: i64,
 ) -> Result<Vec<(Key, FetchError)>, CallError> {
     let mut by_bound: BTreeMap<Bound, Vec<(Key, LateStart)>> = BTreeMap::new();
-    for key in keys {
-        let mirror = &partitions.entries[&key].target.mirror;
+    for (key, entry) in partitions.entries.iter().filter(|(_, entry)| entry.cursor.is_some()) {
+        let mirror = &entry.target.mirror;
         let Some(late) = mirror.unexplained_start() else { continue };
 
         if is_at_size_limit(mirror).await {
@@ -28,7 +27,7 @@ pub(super) async fn check(
         } else {
             let first_unexpired = |retention_ms: i64| Bound::FirstSince(now_ms.saturating_sub(retention_ms));
             let bound = mirror.rules.retention_ms.map_or(Bound::LogStart, first_unexpired);
-            by_bound.entry(bound).or_default().push((key, late));
+            by_bound.entry(bound).or_default().push((key.clone(), late));
         }
     }
 

@@ -46,6 +46,8 @@ pub enum LinkChange {
         groups: Vec<String>,
     },
     Repair(Vec<TopicRepair>),
+    /// `verify --deep` has found no difference in these topics.
+    NoteVerified(Vec<TopicVersion>),
     /// Only the link's coordinator sends this. The response has one warning for each update, which is empty if that
     /// was applied.
     Update {
@@ -105,6 +107,11 @@ pub enum LinkUpdate {
     /// The source's registry has skipped the schema ids up to this one.
     RaiseSchemaIdFloor(i32),
     NoteCaughtUp(TopicVersion),
+    /// The source's leader epoch of the last batch in some partitions of a compacted mirror.
+    NoteSourceEpochs {
+        topic: TopicVersion,
+        epochs: BTreeMap<i32, i32>,
+    },
     Stop {
         topic: TopicVersion,
         reason: StopReason,
@@ -167,6 +174,7 @@ impl LinkChange {
             LinkChange::UndoDemotion => "undo demotion of",
             LinkChange::Reverse { .. } => "reverse",
             LinkChange::Repair(_) => "repair",
+            LinkChange::NoteVerified(_) => "verify",
             LinkChange::Update { .. } => "update",
         }
     }

@@ -133,6 +133,9 @@ pub struct PromotedTopic {
     pub is_limited: bool,
     /// The log start offset and the promotion offset of each partition. The second is a guess unless it is the larger.
     pub partitions: Vec<(i64, i64)>,
+    /// See [`super::SourceTopic::mirrored_epochs`].
+    #[serde(default)]
+    pub mirrored_epochs: BTreeMap<i32, i32>,
 }
 
 /// Has the coordinator compare the partition counts, configs, group offsets and ACLs of both clusters.

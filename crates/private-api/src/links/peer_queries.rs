@@ -48,6 +48,9 @@ pub struct SourceTopic {
     pub promotion: Option<Promotion>,
     /// The id of the topic that it has mirrored before that.
     pub mirrored_id: Option<String>,
+    /// After a failover, that topic's leader epoch of the last mirrored batch in each partition, if it is compacted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub mirrored_epochs: BTreeMap<i32, i32>,
     /// A partition whose leader has not told its offsets is `None`.
     pub partitions: Vec<Option<SourcePartition>>,
 }
@@ -167,6 +170,9 @@ pub struct MirrorEnds {
     /// Up to here this leader has skipped records that the source had deleted.
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
     pub skipped_end: Option<i64>,
+    /// The source's leader epoch of the last batch of a compacted mirror, once this leader has fetched that.
+    #[serde(rename = "b", skip_serializing_if = "Option::is_none")]
+    pub source_epoch: Option<i32>,
     #[serde(rename = "s")]
     pub fetch_state: FetchState,
     /// Whether the log starts later than its source's, and retention is not yet known to be the reason.

@@ -1,5 +1,6 @@
 //! The state of links, which the metadata stores as JSON. A new field needs a default.
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +9,7 @@ pub const PARTITIONS_MAX: usize = 50_000;
 pub const GROUPS_MAX: usize = 20_000;
 pub const GROUP_ID_BYTES_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 64;
+const LOST_EPOCHS_MAX: usize = 16;
 
 /// A promotion's leader epoch lies this far above those of both clusters, since the source's may have risen unseen.
 /// Clients ignore metadata with a lower epoch than they know, or reset their position.
@@ -79,6 +81,8 @@ pub struct SourceCluster {
     pub producer_id_ceiling: i64,
     /// Its registry has skipped the schema ids up to this one, which its topic of schemas does not show.
     pub schema_id_floor: i32,
+    /// Whether it is Kafka before 3.1, which may remove a tombstone or an abort marker right after its records (KIP-534).
+    pub lacks_delete_horizons: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -141,6 +145,12 @@ pub struct LinkedTopic {
     /// A mirror that had not caught up before the last raise of `delete.retention.ms` is judged by the earlier value too.
     #[serde(default)]
     pub earlier_delete_retention: Option<EarlierValue>,
+    /// Whether `verify --deep` has found no difference since the copy, or the source had no old records to copy.
+    #[serde(default)]
+    pub is_verified: bool,
+    /// The oldest is first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_epochs: Vec<LostEpochs>,
     /// The last promotion, unless the topic has become a mirror since.
     pub promotion: Option<Promotion>,
 }
@@ -205,6 +215,14 @@ pub struct Divergence {
     pub offset: i64,
 }
 
+/// Leader epochs in which clients may have read records that are gone. They go back to where the next epoch begins here.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct LostEpochs {
+    pub epochs: Range<i32>,
+    /// The clients of another cluster may have the same epochs, and would repeat records, so the rule ends at this time.
+    pub until_ms: i64,
+}
+
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Promotion {
     /// In every partition of the topic, the local records begin with this leader epoch or a later one.
@@ -243,6 +261,23 @@ impl Link {
 
     pub fn is_fetching(&self) -> bool {
         self.phase == Phase::Mirroring && !self.is_paused
+    }
+}
+
+impl LinkedTopic {
+    /// Sends the clients of these leader epochs back, for so long.
+    pub fn lose_epochs(&mut self, epochs: Range<i32>, now_ms: i64, for_ms: i64) {
+        self.lost_epochs.retain(|lost| lost.until_ms > now_ms);
+        if self.lost_epochs.len() == LOST_EPOCHS_MAX {
+            self.lost_epochs.remove(0);
+        }
+        self.lost_epochs.push(LostEpochs { epochs, until_ms: now_ms + for_ms });
+    }
+
+    /// The first leader epoch whose records a client of `epoch` must read again, if it may have read others at their offsets.
+    pub fn epoch_after_loss(&self, epoch: i32, now_ms: i64) -> Option<i32> {
+        let lost = self.lost_epochs.iter().filter(|lost| lost.until_ms > now_ms && lost.epochs.contains(&epoch));
+        lost.map(|lost| lost.epochs.end).min()
     }
 }
 

@@ -14,7 +14,7 @@ use super::query_routing::ask_any;
 use super::truncation_plan::{SetAside, TruncationPlan};
 use crate::admin::log_end_offsets;
 use crate::offset_lookup::{self, LATEST};
-use crate::{Error, ErrorKind, Session, Topic, Topics, partition_name};
+use crate::{Error, ErrorKind, Session, Topic, Topics, epoch_lookup, partition_name};
 
 /// How far the demotion has come, which decides whether the local logs can still grow.
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -55,6 +55,9 @@ pub async fn plan(
     }
     let bounds = offset_lookup::bounds(session, &partitions).await?;
     let log_ends = log_end_offsets::fetch(session, &topics).await;
+    let mirrored_epoch = |id: &TopicPartition| promoted[&*id.topic].mirrored_epochs.get(&id.partition).copied();
+    let mirrored_epochs = partitions.iter().filter_map(|id| Some((id.clone(), mirrored_epoch(id)?))).collect_map();
+    let epoch_ends = epoch_lookup::ends(session, &mirrored_epochs).await?;
 
     let (mut repairs, mut set_aside, mut trimmed) = (Vec::new(), Vec::new(), Vec::new());
     for topic in &topics {
@@ -70,6 +73,10 @@ pub async fn plan(
             let offsets = usize::try_from(partition.index).ok().and_then(|index| other.partitions.get(index));
             let (other_log_start, promotion_offset) =
                 offsets.copied().filter(|_| !other.needs_new_copy).unwrap_or((0, 0));
+
+            // This cluster had lost mirrored records and taken others before the failover, which compaction may hide.
+            let has_other_records = epoch_ends.get(&id).is_some_and(|end| *end < promotion_offset.min(log.end));
+            let promotion_offset = if has_other_records { 0 } else { promotion_offset };
 
             // DeleteRecords has run here, and the other side had not followed it yet. After a failover its applications
             // may need those records again.

@@ -4,14 +4,16 @@ use std::ops::Range;
 
 use env::collections::ColdSort;
 use env::join::{BoxedFuture, join_all};
-use private_api::links::{CompareLink, Extent, LinkStatus, MirrorBatches, Phase, Side, TopicState, TopicStatus};
+use private_api::links::{
+    CompareLink, Extent, LinkChange, LinkStatus, MirrorBatches, Phase, Side, TopicState, TopicStatus, TopicVersion,
+};
 use protocol::ErrorCode;
 use serde::Serialize;
 
 use super::batch_comparison::{BatchComparison, compare_from};
-use super::key_comparison;
 use super::mirror_reader::MirrorReader;
 use super::query_routing::ask_coordinator;
+use super::{changes, key_comparison};
 use crate::{Error, ErrorKind, Session, Topics};
 
 /// How many partitions are read at once.
@@ -20,6 +22,8 @@ const READERS: usize = 8;
 const SAMPLES: i64 = 8;
 /// A reader gives up after this many errors, since each may have taken the whole timeout.
 const READER_ERRORS_MAX: usize = 3;
+/// How many verified topics one request names.
+const NOTED_TOPICS_MAX: usize = 100;
 
 #[derive(Default, Serialize)]
 pub struct Verification {
@@ -86,7 +90,32 @@ pub async fn verify(
         }
     }
     [&mut found.differences, &mut found.not_compared, &mut found.errors].into_iter().for_each(|it| it.cold_sort());
+
+    if is_deep && found.differences.is_empty() && found.errors.is_empty() {
+        note_verified(session, status, names).await?;
+    }
     Ok(found)
+}
+
+/// Allows the promotion of compacted mirrors whose source may have removed tombstones during their first copy.
+async fn note_verified(session: &Session, status: &LinkStatus, names: &[String]) -> Result<(), Error> {
+    if !status.link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons) {
+        return Ok(());
+    }
+
+    let is_awaited = |topic: &&TopicStatus| {
+        let is_compared = names.is_empty() || names.contains(&topic.name);
+        is_compared && topic.linked.state == TopicState::Mirror && !topic.linked.is_verified
+    };
+    let version_of = |topic: &TopicStatus| TopicVersion { name: topic.name.clone(), version: topic.linked.version };
+    let topics: Vec<_> = status.topics.iter().filter(is_awaited).map(version_of).collect();
+
+    for topics in topics.chunks(NOTED_TOPICS_MAX) {
+        let change = LinkChange::NoteVerified(topics.to_vec());
+        changes::run(session, &status.name, &change).await?.map_err(|refusal| Error::new(refusal.reasons.join(" ")))?;
+        changes::await_propagation(session, &status.name, &change).await;
+    }
+    Ok(())
 }
 
 /// Also returns the partitions whose keys are still to be compared, with the stable offsets that both sides have.

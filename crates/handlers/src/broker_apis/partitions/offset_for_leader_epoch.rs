@@ -38,7 +38,12 @@ fn find(
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let partition = call.broker.partition(topic, asked.partition)?;
     let current = Some(LeaderEpoch(asked.current_leader_epoch)).filter(|epoch| *epoch != LeaderEpoch::NONE);
-    partition
-        .end_offset_for_client_epoch(current, LeaderEpoch(asked.leader_epoch))
-        .map_err(|error| error_codes::of_read(&error))
+    let epoch = LeaderEpoch(asked.leader_epoch);
+    let found = partition.end_offset_for_client_epoch(current, epoch).map_err(|error| error_codes::of_read(&error))?;
+
+    // A cluster link may have replaced records that the client has read.
+    let linked = call.broker.image().operations.linked_topic(partition.topic_id());
+    let after_loss = linked.and_then(|linked| linked.epoch_after_loss(epoch.0, call.broker.env.clock.wall_ms()));
+    let kept = after_loss.and_then(|next| partition.log().end_offset_for_epoch(LeaderEpoch(next - 1)));
+    Ok(found.map(|(epoch, end)| (epoch, kept.map_or(end, |(_, kept_end)| end.min(kept_end)))))
 }

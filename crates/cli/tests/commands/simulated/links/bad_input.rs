@@ -2,11 +2,12 @@
 //! command, and no record is deleted.
 use std::path::Path;
 
-use env::sim::disk::Disk;
 use private_api::repair::RepairTopic;
 use serde_json::json;
 
-use super::sites::{AUTHORIZER, assert_mirrored, expect_set_aside, has_set_aside, start_site, with_sites};
+use super::sites::{
+    AUTHORIZER, assert_mirrored, back_up, expect_set_aside, has_set_aside, restore, start_site, with_sites,
+};
 use crate::simulated::cluster::Cluster;
 
 const SASL: [&str; 6] = [
@@ -39,19 +40,6 @@ async fn assert_shows_no_password(cluster: &Cluster) {
 async fn fill(source: &Cluster) {
     source.ok("topic create orders -p 1").await;
     source.write("orders", 0, "a b").await;
-}
-
-async fn back_up(source: &Cluster) -> Disk {
-    source.stop(1).await;
-    let backup = source.hosts[&1].disk().fork();
-    source.start([1]).await;
-    backup
-}
-
-async fn restore(source: &Cluster, backup: Disk) {
-    source.kill(1).await;
-    source.hosts[&1].replace_disk(backup);
-    source.start([1]).await;
 }
 
 #[test]
@@ -153,34 +141,6 @@ fn a_topic_that_the_source_has_always_hidden_is_not_left_behind() {
 
         target.ok("link alter dr --exclude-topics payments").await;
         target.ok("link promote dr").await;
-    });
-}
-
-#[test]
-fn a_mirror_finds_a_restore_of_its_source_although_compaction_has_removed_its_last_batch_there() {
-    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |source, standby| {
-        let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
-        source.ok(&format!("topic create prices -p 1 {configs}")).await;
-        source.write("prices", 0, "a=1").await;
-        let backup = back_up(&source).await;
-        source.write("prices", 0, "b=1 c=1").await;
-        standby.create_link().await;
-        standby.ok("link pause dr").await;
-
-        restore(&source, backup).await;
-        source.write("prices", 0, "d=1 e=1 e=2").await;
-        source.sleep(6).await;
-        source.write("prices", 0, "f=1").await;
-        source.until("the source is compacted", async || !source.records("prices").await.contains("0@2:")).await;
-
-        standby.ok("link resume dr").await;
-        standby.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
-
-        // The operator keeps the mirror's records, so none of the source's can stay.
-        standby.ok("link failover dr").await;
-        expect_set_aside();
-        source.expect("link reverse dr", 0, "5 records of 1 partition").await;
-        assert_mirrored(&standby, &source, "prices").await;
     });
 }
 
@@ -385,29 +345,6 @@ fn a_restored_source_stops_the_mirror_and_a_repair_sets_only_the_difference_asid
         assert_eq!(standby.json("link repair dr orders").await["set_aside"], set_aside);
         assert_mirrored(&source, &standby, "orders").await;
         assert!(has_set_aside(&standby.hosts[&1], b"only-copy"));
-    });
-}
-
-#[test]
-fn a_deep_verification_finds_other_values_behind_batches_that_compaction_has_removed() {
-    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |source, standby| {
-        let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
-        source.ok(&format!("topic create prices -p 1 {configs}")).await;
-        source.write("prices", 0, "a=1").await;
-        let backup = back_up(&source).await;
-        source.write("prices", 0, "b=1").await;
-        standby.create_link().await;
-        standby.ok("link pause dr").await;
-
-        // At offset 1 the restored source has another key, whose record compaction removes.
-        restore(&source, backup).await;
-        source.write("prices", 0, "c=1 c=2").await;
-        source.sleep(6).await;
-        source.write("prices", 0, "d=1").await;
-        source.until("the source is compacted", async || !source.records("prices").await.contains("0@1:")).await;
-
-        standby.expect("link verify dr", 0, "Compaction has changed 1 of the batches").await;
-        standby.expect("link verify dr --deep", 1, "differs for 1 of the keys, such as that of offset 1").await;
     });
 }
 

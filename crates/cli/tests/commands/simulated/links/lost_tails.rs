@@ -8,7 +8,7 @@ use protocol::offset_for_leader_epoch_request::{
 use serde_json::json;
 use sim_cluster::fault_errors;
 
-use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use super::sites::{assert_mirrored, back_up, disconnect, expect_set_aside, restore, with_sites, with_tiered_sites};
 use crate::simulated::cluster::Cluster;
 
 const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
@@ -172,6 +172,47 @@ fn a_consumer_goes_back_only_if_it_may_have_read_the_lost_tail() {
         // A consumer may sleep until east is the source again.
         east.ok(&format!("link switchover dr --source-bootstrap-server {}", west.address())).await;
         assert_eq!((epochs(&east, old_epoch).await.1, epochs(&east, mirror_epoch).await.1), (2, 6));
+        west.catch_up().await;
+        assert_eq!((epochs(&west, old_epoch).await.1, epochs(&west, mirror_epoch).await.1), (2, i64::MAX));
+
+        // Or until both have changed sides once more.
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+        east.catch_up().await;
+        for cluster in [&east, &west] {
+            assert_eq!(epochs(cluster, old_epoch).await.1, 2);
+        }
+    });
+}
+
+#[test]
+fn a_consumer_of_a_mirror_goes_back_after_a_drill_and_after_a_repair() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a").await;
+        let backup = back_up(&east).await;
+        east.write("orders", 0, "b").await;
+        west.create_link().await;
+
+        west.ok("link drill start dr").await;
+        west.write("orders", 0, "drill drill").await;
+        let (drill_epoch, _) = epochs(&west, 0).await;
+        west.ok("link drill stop dr").await;
+        east.write("orders", 0, "c d e").await;
+        west.catch_up().await;
+        let (mirror_epoch, end_for_source) = epochs(&west, 0).await;
+        assert_eq!((epochs(&west, drill_epoch).await.1, end_for_source), (2, i64::MAX));
+
+        restore(&east, backup).await;
+        east.write("orders", 0, "f g h i j").await;
+        west.until_finding("mirror-stopped", &["orders"]).await;
+        expect_set_aside();
+        west.ok("link repair dr orders").await;
+        west.catch_up().await;
+        assert_eq!(epochs(&west, mirror_epoch).await.1, 1);
+
+        // A consumer that comes from the source later is not sent back.
+        west.sleep(601).await;
+        assert_eq!(epochs(&west, 0).await.1, i64::MAX);
     });
 }
 

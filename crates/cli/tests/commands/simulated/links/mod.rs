@@ -1,5 +1,6 @@
 //! Runs `ottla link` between two simulated clusters. The link's name is `dr` on both.
 mod bad_input;
+mod compacted_sources;
 mod lost_tails;
 mod migration;
 mod sites;

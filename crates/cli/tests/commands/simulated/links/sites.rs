@@ -72,6 +72,20 @@ pub fn disconnect(one: &Cluster, other: &Cluster) {
     }
 }
 
+/// Takes a snapshot of the disk of a cluster with one broker.
+pub async fn back_up(source: &Cluster) -> env::sim::disk::Disk {
+    source.stop(1).await;
+    let backup = source.hosts[&1].disk().fork();
+    source.start([1]).await;
+    backup
+}
+
+pub async fn restore(source: &Cluster, backup: env::sim::disk::Disk) {
+    source.kill(1).await;
+    source.hosts[&1].replace_disk(backup);
+    source.start([1]).await;
+}
+
 /// Asserts that both clusters have the same records at the same offsets, and that `verify` agrees.
 pub async fn assert_mirrored(source: &Cluster, standby: &Cluster, topic: &str) {
     standby.catch_up().await;
@@ -111,7 +125,8 @@ impl Cluster {
         self.expect(line, 0, "").await;
     }
 
-    /// Writes each word as a batch. A word is a value, or `key=value`, or `key=` for a tombstone.
+    /// Writes each word as a batch, whose records commas separate. A record is a value, or `key=value`, or `key=` for a
+    /// tombstone.
     pub async fn write(&self, topic: &str, partition: i32, words: &str) {
         let config = ProducerConfig { partition: Some(partition), ..ProducerConfig::default() };
         let mut producer = Producer::open(self.session(), topic.to_owned(), config).await.unwrap();
@@ -131,9 +146,11 @@ impl Cluster {
     async fn send(&self, producer: &mut Producer, words: &str) {
         let clock = &self.env.clock;
         for word in words.split(' ') {
-            let (key, value) = word.split_once('=').map_or((None, word), |(key, value)| (Some(key.into()), value));
-            let (value, number) = ((!value.is_empty()).then(|| value.into()), producer.acknowledged());
-            producer.append(&ProducerRecord { key, value, number, ..ProducerRecord::default() }, clock.now());
+            for (text, number) in word.split(',').zip(producer.acknowledged()..) {
+                let (key, value) = text.split_once('=').map_or((None, text), |(key, value)| (Some(key.into()), value));
+                let value = (!value.is_empty()).then(|| value.into());
+                producer.append(&ProducerRecord { key, value, number, ..ProducerRecord::default() }, clock.now());
+            }
 
             while !producer.is_empty() {
                 match producer.dispatch(clock.now(), true) {
