@@ -260,11 +260,11 @@ impl Verification {
         match key_comparison::compare(&mut reader, offsets).await {
             Ok(compared) => {
                 self.keys += compared.key_count;
-                let count = compared.different_count;
+                let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
                 self.differences.extend(compared.example_offset.map(|offset| {
                     format!(
                         "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. \
-                         `ottla link repair --copy-again` copies the topic again."
+                         `ottla link repair {link} {topic} --copy-again` copies the topic again."
                     )
                 }));
             }
