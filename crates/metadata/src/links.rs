@@ -1,13 +1,12 @@
 //! The state of cluster links, as entries of the [`OperationState`] with JSON values: `link.link.<name>`,
 //! `link.topic.<topic id>`, `link.group.<group id>`, `link.deleted.<name>.<topic>`, and for a run of partitions
-//! `link.truncations.<topic id>.<run>`, `link.divergences.<topic id>.<run>` and `link.source-epochs.<topic id>.<run>`. The
-//! entry of a promoted topic outlives its link.
+//! `link.<kind>.<topic id>.<run>`. `docs/format.md` has the kinds. The entry of a promoted topic outlives its link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use private_api::links::{
-    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, TopicState, Truncation,
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, TopicState, Truncation,
 };
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
@@ -22,6 +21,7 @@ pub(crate) const TOPIC: &str = "link.topic.";
 const GROUP: &str = "link.group.";
 const DELETED: &str = "link.deleted.";
 const TRUNCATIONS: &str = "link.truncations.";
+const TRUNCATED: &str = "link.truncated.";
 const DIVERGENCES: &str = "link.divergences.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
 const RETENTION_START: &str = "link.retention-start";
@@ -75,6 +75,11 @@ impl OperationState {
     /// What the partition's leader must remove before it leads.
     pub fn link_truncation(&self, id: PartitionId) -> Option<Truncation> {
         self.of_partition(TRUNCATIONS, id)
+    }
+
+    /// The truncations that a replica or the bucket may have missed. Their epochs and their ends increase.
+    pub fn past_link_truncations(&self, id: PartitionId) -> Vec<PastTruncation> {
+        self.of_partition(TRUNCATED, id).unwrap_or_default()
     }
 
     pub fn link_divergence(&self, id: PartitionId) -> Option<Divergence> {
@@ -133,6 +138,10 @@ impl OperationState {
     /// Builds the records that delete a topic's truncations.
     pub fn forget_link_truncations(&self, topic: TopicId) -> Vec<ConfigRecord> {
         self.deletions(&format!("{TRUNCATIONS}{topic}."))
+    }
+
+    pub fn forget_past_link_truncations(&self, topic: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{TRUNCATED}{topic}."))
     }
 
     pub fn forget_link_divergences(&self, topic: TopicId) -> Vec<ConfigRecord> {
@@ -224,6 +233,10 @@ pub fn group_record(id: &str, group: Option<&LinkedGroup>) -> ConfigRecord {
 
 pub fn truncation_records(topic: TopicId, truncations: &BTreeMap<i32, Truncation>) -> Vec<ConfigRecord> {
     records_by_run(TRUNCATIONS, topic, truncations)
+}
+
+pub fn past_truncation_records(topic: TopicId, past: &BTreeMap<i32, Vec<PastTruncation>>) -> Vec<ConfigRecord> {
+    records_by_run(TRUNCATED, topic, past)
 }
 
 pub fn divergence_records(topic: TopicId, divergences: &BTreeMap<i32, Divergence>) -> Vec<ConfigRecord> {

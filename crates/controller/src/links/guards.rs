@@ -53,6 +53,7 @@ pub fn forget_topic(draft: &mut ImageDraft, id: TopicId) {
             draft.push(deleted_promoted_record(&topic.name, &linked));
         }
         draft.image().operations.forget_link_truncations(id).into_iter().for_each(|record| draft.push(record));
+        draft.image().operations.forget_past_link_truncations(id).into_iter().for_each(|record| draft.push(record));
         draft.image().operations.forget_link_divergences(id).into_iter().for_each(|record| draft.push(record));
         draft.image().operations.forget_link_source_epochs(id).into_iter().for_each(|record| draft.push(record));
         draft.push(topic_record(id, None));

@@ -4,6 +4,7 @@ mod change_draft;
 mod demotion;
 mod guards;
 mod lifecycle;
+mod past_truncations;
 mod promotion;
 #[cfg(test)]
 mod tests;

@@ -10,6 +10,7 @@ use private_api::links::{
 use record::LeaderEpoch;
 
 use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, highest_epoch, next_epoch};
+use super::past_truncations;
 
 pub(super) fn promote(
     draft: &mut ChangeDraft<'_>,
@@ -173,11 +174,17 @@ pub(super) fn fail_over_topic(
     }
 }
 
-pub(super) fn end_truncation(draft: &mut ChangeDraft<'_>, link: &Link, wanted: &TopicVersion) -> Result<(), String> {
+pub(super) fn end_truncation(
+    draft: &mut ChangeDraft<'_>,
+    link: &Link,
+    wanted: &TopicVersion,
+    ends: &BTreeMap<i32, i64>,
+) -> Result<(), String> {
     let (topic, linked) = draft.topic(wanted)?;
     let TopicState::Truncating(purpose) = linked.state else {
         return Err(format!("The topic {} is not being truncated.", topic.name));
     };
+    past_truncations::remember(draft, &topic, purpose, ends);
 
     match (purpose, link.phase) {
         (TruncationPurpose::Failover, _) => open_topic(draft, link, &topic, linked, TopicState::Promoted, true),

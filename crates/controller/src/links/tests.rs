@@ -122,7 +122,7 @@ fn fail_over(world: &mut TestController, topic: &str, truncations: &[(i32, Trunc
 
 fn end_truncation(world: &mut TestController, topic: &str) -> String {
     let topic = seen(world, topic);
-    update(world, LinkUpdate::EndTruncation(topic))
+    update(world, LinkUpdate::EndTruncation { topic, ends: Default::default() })
 }
 
 fn stop(world: &mut TestController, topic: &str) {

@@ -50,7 +50,7 @@ pub(super) fn apply_all(draft: &mut ChangeDraft<'_>, version: i64, updates: &[Li
 fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &mut usize) -> Result<(), String> {
     match update {
         LinkUpdate::FailOverTopic { topic, truncations } => promotion::fail_over_topic(draft, link, topic, truncations),
-        LinkUpdate::EndTruncation(topic) => promotion::end_truncation(draft, link, topic),
+        LinkUpdate::EndTruncation { topic, ends } => promotion::end_truncation(draft, link, topic, ends),
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),
         LinkUpdate::CreateTopic { name, shape, source_id, replication_factor, is_limited, is_new } => {

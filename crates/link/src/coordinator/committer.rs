@@ -252,7 +252,7 @@ impl Round {
         let topic = version_of(name, linked);
         if matches!(linked.state, TopicState::Truncating(_)) {
             let is_done = super::failover::check_truncated(&self.image, &self.topics[name], &self.reports).is_ok();
-            return is_done.then_some(LinkUpdate::EndTruncation(topic));
+            return is_done.then(|| super::failover::end_truncation(topic, &self.reports));
         }
 
         if let Some(reason) = self.stop_reason(name, linked).filter(|_| linked.state.is_fetched()) {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use env::collections::Collect;
 use metadata::{Image, Topic};
-use private_api::links::{FetchState, LinkUpdate, LinkedTopic, Phase, TopicState, Truncation, TruncationPurpose};
+use private_api::links::{
+    FetchState, LinkUpdate, LinkedTopic, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
+};
 
 use super::point::StoredPoint;
 use super::store::Store;
@@ -64,7 +66,7 @@ impl Coordinator {
             match linked.state {
                 TopicState::Promoted | TopicState::Drill | TopicState::Demoted => continue,
                 TopicState::Truncating(_) => match check_truncated(&image, of_topic, &reports) {
-                    Ok(()) => updates.push(LinkUpdate::EndTruncation(version)),
+                    Ok(()) => updates.push(end_truncation(version, &reports)),
                     Err(reason) => obstacle = Some(reason),
                 },
                 _ if self.link.phase == Phase::StoppingDrill => continue,
@@ -93,6 +95,11 @@ fn cuts(stored: &StoredPoint, topic: &Topic, linked: &LinkedTopic) -> BTreeMap<i
         .map(|(index, _)| index)
         .filter(|_| linked.is_limited && stored.has(&topic.name, linked));
     indexes.map(|index| (index, Truncation::AtCommitFrom(end_of(index)))).collect_map()
+}
+
+pub(super) fn end_truncation(topic: TopicVersion, reports: &Reports) -> LinkUpdate {
+    let ends = reports.get(&topic.name).into_iter().flatten().map(|(index, ends)| (*index, ends.log_end)).collect_map();
+    LinkUpdate::EndTruncation { topic, ends }
 }
 
 /// Fails unless every replica that could be elected has applied the topic's truncations.

@@ -65,7 +65,7 @@ impl Coordinator {
         reports: &Reports,
     ) -> Result<(), String> {
         let truncated = updates.iter().filter_map(|update| match update {
-            LinkUpdate::EndTruncation(topic) => Some(&topic.name),
+            LinkUpdate::EndTruncation { topic, .. } => Some(&topic.name),
             _ => None,
         });
         let mut ends = ends_of(truncated, reports);

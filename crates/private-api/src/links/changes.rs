@@ -122,8 +122,11 @@ pub enum LinkUpdate {
         topic: TopicVersion,
         truncations: BTreeMap<i32, Truncation>,
     },
-    /// All in-sync replicas have applied the truncations.
-    EndTruncation(TopicVersion),
+    /// All in-sync replicas have applied the truncations, which have left these log end offsets.
+    EndTruncation {
+        topic: TopicVersion,
+        ends: BTreeMap<i32, i64>,
+    },
     /// `None` makes the group a local one.
     SetGroup {
         id: String,

@@ -199,6 +199,15 @@ pub enum Truncation {
     RestartAt(i64),
 }
 
+/// A truncation that has ended. The partition has no record of a leader epoch below `epoch` from offset `end` on.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct PastTruncation {
+    pub epoch: i32,
+    pub end: i64,
+    /// Whether no compaction and no upload had used the removed records, as in a failover or a drill.
+    pub is_above_point: bool,
+}
+
 /// A duration that a config had until some time.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct EarlierValue {
