@@ -23,6 +23,14 @@ impl Replicas {
                 // The metadata update is still being applied, so the log may change. The next heartbeat reports it.
                 return None;
             }
+            // Records that a link has removed must not decide an election. It does not wait for a truncation that fails.
+            if let Some(stale) =
+                replica.as_ref().filter(|it| !it.is_offline() && it.log().missed_truncation().is_some())
+            {
+                self.missed_truncations.push(stale);
+                let unknown = LogReport { partition: id, leader_epoch: assignment.leader_epoch, log: None };
+                return stale.has_failed_truncation().then_some(unknown);
+            }
             let log =
                 match (self.report_after_bucket(&image, &mut configs, topic, assignment, replica.as_ref()), replica) {
                     (Report::Log, Some(replica)) => describe(&replica, assignment),

@@ -1,6 +1,6 @@
 //! All replicas on this broker, like Kafka's `ReplicaManager`. The caller passes the metadata updates in.
 pub(crate) mod deleted_logs;
-mod link_truncations;
+pub(crate) mod link_truncations;
 mod metadata_updates;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +66,8 @@ pub struct Replicas {
     lag_checks: Arc<LagChecks>,
     /// The partitions whose high watermark waits for a follower, and which are checked for stalled followers.
     waiting: Arc<PartitionQueue>,
+    /// The replicas that still have records which a link has removed.
+    pub(crate) missed_truncations: Arc<PartitionQueue>,
     isr_changes: Arc<IsrChanges>,
     new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
@@ -149,6 +151,7 @@ impl Replicas {
             isr_checks: Arc::default(),
             lag_checks: Arc::default(),
             waiting: Arc::default(),
+            missed_truncations: Arc::default(),
             isr_changes: Arc::default(),
             new_leaderships: NewLeaderships::default(),
             placement,
@@ -190,6 +193,9 @@ impl Replicas {
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
         env.spawn.task("confirmation", Box::pin(confirmation::run(env.clone(), replicas.clone())));
         env.spawn.task("repair", Box::pin(repair::run(env.clone(), replicas.clone())));
+        let truncations =
+            link_truncations::apply_missed(env.clone(), replicas.clone(), self.missed_truncations.clone());
+        env.spawn.task("missed truncations", Box::pin(truncations));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));

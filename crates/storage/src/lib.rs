@@ -97,7 +97,7 @@ pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
 pub use kept_strays::{KeptStray, KeptStrays};
-pub use log::mirroring::{LinkRules, PromotionRules};
+pub use log::mirroring::{LinkRules, PastTruncation, PromotionRules};
 pub use log::repair::prefix_backup::PrefixBackup;
 pub use log::repair::{
     CheckedChunk, DamagedSegment, ExtensionError, ExtensionSource, InPlaceWrite, KeyScan, LogChunk, LogExtension,

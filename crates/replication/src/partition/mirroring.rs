@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU8, Ordering};
 
 use bytes::Bytes;
 use planted_bugs::planted;
-use private_api::links::{Divergence, LinkedTopic, REVERSAL_EPOCH_GAP, TopicState, Truncation, TruncationPurpose};
+use private_api::links::{
+    Divergence, LinkedTopic, PastTruncation, REVERSAL_EPOCH_GAP, TopicState, Truncation, TruncationPurpose,
+};
 use record::{BatchClass, Batches, LeaderEpoch, Offset, ProducerId, ReadCommittedFilter, Timestamp};
 use storage::batch_validation::Validated;
 use storage::{AppendedBatch, LinkRules, Log, PromotionRules, TieredState, TruncateError};
 
-use super::{AppendError, FetchPosition, Partition, Role};
+use super::{AppendError, FetchPosition, Follower, FollowerError, Partition, Role};
 use crate::bucket_election::LostMarker;
 use crate::leader::Leader;
 
@@ -42,9 +44,11 @@ pub(super) struct LinkState {
     /// The last leader epoch for which this replica has applied an ordered truncation.
     truncated_in_epoch: AtomicI32,
     has_refused_producer: AtomicBool,
+    /// Whether this replica has failed to apply a truncation that it has missed.
+    has_failed_truncation: AtomicBool,
 }
 
-pub(crate) fn log_rules(linked: &LinkedTopic) -> LinkRules {
+pub(crate) fn log_rules(linked: &LinkedTopic, past: &[PastTruncation]) -> LinkRules {
     use TruncationPurpose::{DrillStart, DrillStop, Failover};
 
     let state = &linked.state;
@@ -57,6 +61,11 @@ pub(crate) fn log_rules(linked: &LinkedTopic) -> LinkRules {
         forgets_sequences: promotion.is_failover,
     });
     planted!(KeepMirroredSequences => let promotion = promotion.map(|it| PromotionRules { forgets_sequences: false, ..it }));
+    let past_truncations = past.iter().map(|it| storage::PastTruncation {
+        epoch: LeaderEpoch(it.epoch),
+        end: Offset(it.end),
+        is_above_point: it.is_above_point,
+    });
 
     LinkRules {
         is_mirror: matches!(LinkRole::of(state), LinkRole::Mirror | LinkRole::Frozen),
@@ -65,6 +74,7 @@ pub(crate) fn log_rules(linked: &LinkedTopic) -> LinkRules {
         is_truncating: matches!(state, TopicState::Truncating(_)),
         discards_truncated: *state == TopicState::Truncating(DrillStop),
         promotion,
+        past_truncations: past_truncations.collect(),
     }
 }
 
@@ -324,6 +334,35 @@ impl Partition {
             Some(cut) => self.remove_ordered(&position, cut, order, tiered_end).await,
             None => Ok(()),
         }
+    }
+
+    /// Applies the truncation that this replica has missed, unless it has a leader to diverge from. A log that cannot be
+    /// truncated is emptied, and an election then continues it from the bucket. The future must be awaited.
+    pub(crate) async fn truncate_as_missed(&self) -> Result<(), FollowerError> {
+        let epoch = match &*self.role.lock() {
+            Role::Follower(Follower { leader: None, epoch, .. }) if !self.is_offline() => *epoch,
+            _ => return Ok(()),
+        };
+        let position = self.position(epoch).ok_or(FollowerError::StaleResponse)?;
+        let Some(end) = self.log().missed_truncation() else { return Ok(()) };
+
+        let log = self.begin_truncation(&position)?;
+        tracing::info!(partition = %self.name, offset = end.0, log_end = position.from.0, "this log has missed a link's truncation");
+        self.with_election(|election| election.markers.clear());
+
+        let truncated = match log.truncate_and_set_aside(end).await.unwrap_or(Err(TruncateError::Offline)) {
+            Err(TruncateError::ResetRequired) => self.set_log_aside(&log, end.min(position.log_start)).await,
+            truncated => truncated,
+        };
+        let had_failed = self.link.has_failed_truncation.swap(truncated.is_err(), Ordering::Relaxed);
+        if let (Err(error), false) = (truncated, had_failed) {
+            tracing::warn!(partition = %self.name, "this replica cannot lead before it is truncated for a link: {error}");
+        }
+        self.end_truncation(truncated)
+    }
+
+    pub(crate) fn has_failed_truncation(&self) -> bool {
+        self.link.has_failed_truncation.load(Ordering::Relaxed)
     }
 
     async fn remove_ordered(

@@ -1,7 +1,11 @@
 //! Has an elected replica truncate its log as a cluster link has ordered, and then lead. Its followers diverge as usual.
 //! A reversal or a repair first truncates the bucket, from which an election would otherwise take the records back.
-use std::sync::Arc;
+//! A replica that was away applies the truncation later, before it reports its log or leads. Its link may be gone by then.
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use env::Env;
+use env::join::{BoxedFuture, join_all};
 use metadata::{Image, PartitionId};
 use planted_bugs::planted;
 use private_api::links::{LinkedTopic, TopicState, Truncation, TruncationPurpose};
@@ -11,14 +15,40 @@ use tier::{Tier, TierError, Uploader};
 
 use super::Replicas;
 use crate::Partition;
+use crate::alter_partition::PartitionQueue;
 use crate::bucket_election::require_head;
 
+/// This many truncations share a commit of the journal.
+const TRUNCATIONS_MAX: usize = 256;
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
 /// The inner `None` stands for the end of a drill, which removes all records from the promotion on.
-pub(super) fn truncation_order(image: &Image, linked: &LinkedTopic, id: PartitionId) -> Option<Option<Truncation>> {
+pub(crate) fn truncation_order(image: &Image, linked: &LinkedTopic, id: PartitionId) -> Option<Option<Truncation>> {
     match linked.state {
         TopicState::Truncating(TruncationPurpose::DrillStop) => Some(None),
         TopicState::Truncating(_) => image.operations.link_truncation(id).map(Some),
         _ => None,
+    }
+}
+
+/// Truncates the replicas in `queue` that have missed a truncation, until `Replicas` is dropped.
+pub(super) async fn apply_missed(env: Env, replicas: Weak<Replicas>, queue: Arc<PartitionQueue>) {
+    loop {
+        queue.pushed().await;
+        for partitions in queue.take_all().chunks(TRUNCATIONS_MAX) {
+            let truncations = partitions.iter().map(|it| Box::pin(it.truncate_as_missed()) as BoxedFuture<'_, _>);
+            let outcomes = join_all(truncations.collect()).await;
+
+            let Some(replicas) = replicas.upgrade() else { return };
+            for (partition, outcome) in partitions.iter().zip(outcomes) {
+                match outcome {
+                    Ok(()) if partition.log().missed_truncation().is_none() => replicas.apply_again(partition),
+                    Ok(()) => {}
+                    Err(_) => queue.push(partition),
+                }
+            }
+        }
+        env.clock.sleep_until(env.clock.now() + RETRY_BACKOFF).await;
     }
 }
 
@@ -30,6 +60,9 @@ impl Replicas {
         let elected = image.topics.partition(id).filter(|it| it.leader == Some(self.node_id) && !partition.is_leader());
         let order = image.operations.linked_topic(id.0).and_then(|linked| truncation_order(&image, &linked, id));
         let (Some(elected), Some(order)) = (elected, order) else { return Ok(()) };
+        if partition.log().missed_truncation().is_some() {
+            return Err("it has yet to apply an earlier truncation".to_owned());
+        }
 
         // Uploads stay below a recovery point, so a failover and a drill remove nothing that the bucket has.
         let epoch = elected.leader_epoch;
@@ -40,16 +73,20 @@ impl Replicas {
             _ => partition.truncate_as_ordered(epoch, order, None).await?,
         }
         partition.note_truncated_for(epoch);
+        self.apply_again(partition);
+        Ok(())
+    }
 
+    /// Lets a truncated replica lead, if it is elected.
+    fn apply_again(&self, partition: &Arc<Partition>) {
         let _configuring = self.configuring.lock();
-        let image = self.image();
+        let (image, id) = (self.image(), (partition.topic_id(), partition.name().partition));
         let is_served = self.partition(&partition.name().topic, id.1).is_some_and(|it| Arc::ptr_eq(&it, partition));
         if let Some(topic) = image.topics.by_id(id.0).filter(|_| is_served) {
             let config = image.topic_config(&topic.name, self.node_id, &self.defaults_of_logs());
             self.apply_partition(&image, topic, id.1, &config);
             self.new_leaderships.announce();
         }
-        Ok(())
     }
 
     /// The node's tiered storage, if the partition may have records there.

@@ -202,10 +202,13 @@ impl Replicas {
         partition.set_link(linked.as_ref(), divergence);
 
         // A leader that has yet to truncate its log for a link follows nobody.
-        let awaits_truncation = wanted.leader == Some(self.node_id)
-            && linked.is_some_and(|linked| truncation_order(image, &linked, (topic.id, index)).is_some())
-            && !partition.is_truncated_for(wanted.leader_epoch)
-            && partition.led_epoch() != Some(wanted.leader_epoch);
+        let is_stale = linked.is_some() && partition.log().missed_truncation().is_some();
+        let has_order = || {
+            linked.is_some_and(|linked| truncation_order(image, &linked, (topic.id, index)).is_some())
+                && !partition.is_truncated_for(wanted.leader_epoch)
+                && partition.led_epoch() != Some(wanted.leader_epoch)
+        };
+        let awaits_truncation = wanted.leader == Some(self.node_id) && (is_stale || has_order());
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed) && !awaits_truncation) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
@@ -235,6 +238,9 @@ impl Replicas {
                     None => self.fetchers.forget(&partition),
                 }
             }
+        }
+        if is_stale {
+            self.missed_truncations.push(&partition);
         }
     }
 
@@ -387,7 +393,9 @@ impl Replicas {
         let image = self.image();
         let mut config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
         config.renamed_at = image.operations.renamed_at((topic.id, name.partition));
-        config.link = image.operations.linked_topic(topic.id).map(|linked| Box::new(link_rules(&linked)));
+        config.link = image.operations.linked_topic(topic.id).map(|linked| {
+            Box::new(link_rules(&linked, &image.operations.past_link_truncations((topic.id, name.partition))))
+        });
         match restore_of(&image, topic).is_some() {
             true => LogConfig { retention_ms: -1, retention_bytes: -1, ..config },
             false => config,

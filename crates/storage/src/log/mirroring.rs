@@ -12,7 +12,7 @@ use crate::producer_state::ProducerBatch;
 const GAP_MAX: i64 = 1 << 44;
 
 /// The rules for a log whose topic belongs to a cluster link.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LinkRules {
     /// Whether only the link appends records.
     pub is_mirror: bool,
@@ -25,6 +25,27 @@ pub struct LinkRules {
     /// Whether the records that a truncation removes are only those of a drill.
     pub discards_truncated: bool,
     pub promotion: Option<PromotionRules>,
+    /// Their epochs and their ends increase.
+    pub past_truncations: Vec<PastTruncation>,
+}
+
+static UNLINKED: LinkRules = LinkRules {
+    is_mirror: false,
+    waits_for_point: false,
+    limits_stable_offset: false,
+    is_truncating: false,
+    discards_truncated: false,
+    promotion: None,
+    past_truncations: Vec::new(),
+};
+
+/// The link has removed the records of all leader epochs below `epoch` from offset `end` on.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct PastTruncation {
+    pub epoch: LeaderEpoch,
+    pub end: Offset,
+    /// Whether they lay above the recovery point, so that no compaction and no upload has used them.
+    pub is_above_point: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,6 +55,14 @@ pub struct PromotionRules {
     /// A local producer below this id may share it with another producer at the source.
     pub shared_ids_end: ProducerId,
     pub forgets_sequences: bool,
+}
+
+impl LinkRules {
+    /// The first truncation that a log with this last leader epoch and this end has missed. A replica applies them before
+    /// it leads, and a follower diverges before it appends, so a log with a later epoch has missed none.
+    fn missed_by(&self, last_epoch: LeaderEpoch, end: Offset) -> Option<&PastTruncation> {
+        self.past_truncations.iter().find(|it| !last_epoch.is_none() && last_epoch < it.epoch && it.end < end)
+    }
 }
 
 impl Log {
@@ -138,6 +167,16 @@ impl Log {
         self.state().held_for_link()
     }
 
+    /// The offset from which this log has records that a link has removed while the replica was away.
+    pub fn missed_truncation(&self) -> Option<Offset> {
+        self.state().missed_truncation().map(|it| it.end)
+    }
+
+    /// Like [`Self::missed_truncation`], for another copy of the partition with this last batch.
+    pub fn truncation_missed_by(&self, last_epoch: LeaderEpoch, end: Offset) -> Option<Offset> {
+        self.state().link_rules().missed_by(last_epoch, end).map(|it| it.end)
+    }
+
     /// The offset from which `read_committed` consumers get no records yet, if that is not simply the high watermark.
     pub fn stable_limit(&self) -> Option<Offset> {
         let state = self.state();
@@ -175,8 +214,12 @@ impl Log {
 }
 
 impl LogState {
-    pub(crate) fn link_rules(&self) -> LinkRules {
-        self.config().link.as_deref().copied().unwrap_or_default()
+    pub(crate) fn link_rules(&self) -> &LinkRules {
+        self.config().link.as_deref().unwrap_or(&UNLINKED)
+    }
+
+    fn missed_truncation(&self) -> Option<&PastTruncation> {
+        self.link_rules().missed_by(self.epochs.latest()?.epoch, self.ends().log_end)
     }
 
     pub(crate) fn provisional_from(&self) -> Option<Offset> {
@@ -186,10 +229,16 @@ impl LogState {
     /// Whether a link has ordered a truncation at this offset, and it lies at or above the recovery point.
     pub(super) fn is_truncating_above_point(&self, offset: Offset) -> bool {
         self.link_rules().is_truncating && self.provisional_from().is_some_and(|point| point <= offset)
+            || self.missed_truncation().is_some_and(|it| it.is_above_point && it.end <= offset)
     }
 
-    /// A drill holds all records. Its own count for `retention.bytes`, and would push out the mirrored ones.
+    /// A drill holds all records. Its own count for `retention.bytes`, and would push out the mirrored ones. So would
+    /// those that a missed truncation has left.
     pub(crate) fn held_for_link(&self) -> Option<Offset> {
+        if self.missed_truncation().is_some() {
+            return Some(Offset::ZERO);
+        }
+
         let is_drill = self.link_rules().promotion.is_some();
         self.provisional_from().map(|from| if is_drill { Offset::ZERO } else { from })
     }

@@ -4,4 +4,5 @@ mod compacted_sources;
 mod lost_tails;
 mod migration;
 mod sites;
+mod stale_replicas;
 mod standby;

@@ -1,0 +1,147 @@
+//! Tests that the records which a link has truncated return neither from a replica that was down, nor from a bucket whose
+//! head is rebuilt.
+use serde_json::json;
+use sim_cluster::fault_errors;
+
+use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use crate::simulated::cluster::Cluster;
+
+const PLAIN: &str = "--set cleanup.policy=delete";
+const COMPACTED: &str = "--set cleanup.policy=compact --set segment.ms=1000 --set min.cleanable.dirty.ratio=0";
+const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
+const EAGER_CLEANER: &[&str] = &["log.cleaner.backoff.ms=1000"];
+
+/// Mirrors the topic `orders` with the record `a` from `east` to `west`.
+async fn mirror(east: &Cluster, west: &Cluster, configs: &str) {
+    expect_set_aside();
+    fault_errors::OUTAGE.expect();
+
+    east.ok(&format!("topic create orders -p 1 {configs}")).await;
+    east.write("orders", 0, "k=a").await;
+    west.create_link().await;
+}
+
+/// Leaves `orders` on the brokers 2 and 3, so that broker 1 and either of them are a quorum.
+async fn place(cluster: &Cluster) {
+    cluster.ok("partition move orders --to 2,3 --force").await;
+}
+
+/// Lets the tail of `orders` reach all replicas and the bucket, but not `west`, which then fails over.
+async fn lose_tail(east: &Cluster, west: &Cluster) {
+    disconnect(east, west);
+    for _ in 0..3 {
+        east.write("orders", 0, "k=lost").await;
+        east.sleep(10).await;
+    }
+    west.ok("link failover dr").await;
+    east.world.heal();
+}
+
+async fn write_in_drill(west: &Cluster) {
+    west.ok("link drill start dr").await;
+    for _ in 0..3 {
+        west.write("orders", 0, "k=drill").await;
+        west.sleep(3).await;
+    }
+}
+
+/// Elects broker 3, which has been down, in the place of broker 2. It has time to compact its log before that.
+async fn elect_stale_replica(cluster: &Cluster) {
+    cluster.kill(2).await;
+    cluster.start([3]).await;
+    cluster.sleep(30).await;
+
+    let is_elected = async || {
+        cluster.run("partition elect orders --unclean --yes").await;
+        cluster.json("partition list orders").await[0]["leader"] == json!(3)
+    };
+    cluster.until("broker 3 leads", is_elected).await;
+    cluster.sleep(5).await;
+}
+
+#[test]
+fn a_promoted_topic_gets_no_records_of_a_drill_from_a_replica_that_was_down() {
+    for (configs, is_automatic) in [(PLAIN, true), (COMPACTED, false)] {
+        with_sites(3, EAGER_CLEANER, async move |east, west| {
+            mirror(&east, &west, configs).await;
+            place(&west).await;
+            write_in_drill(&west).await;
+
+            west.stop(3).await;
+            west.ok("link drill stop dr").await;
+            west.ok("link failover dr").await;
+            west.ok("link delete dr").await;
+            west.ok(&format!("config set topic orders unclean.leader.election.enable={is_automatic} --yes")).await;
+
+            elect_stale_replica(&west).await;
+            west.write("orders", 0, "l=b").await;
+            assert_eq!(west.records("orders").await, "0@0:a 0@1:b");
+        });
+    }
+}
+
+#[test]
+fn a_mirror_goes_on_from_a_replica_that_has_missed_many_drills() {
+    with_sites(3, &[], async |east, west| {
+        mirror(&east, &west, PLAIN).await;
+        place(&west).await;
+        write_in_drill(&west).await;
+
+        west.stop(3).await;
+        for _ in 0..8 {
+            west.ok("link drill stop dr").await;
+            east.write("orders", 0, "b").await;
+            west.catch_up().await;
+            west.ok("link drill start dr").await;
+        }
+        west.ok("link drill stop dr").await;
+        assert_mirrored(&east, &west, "orders").await;
+
+        elect_stale_replica(&west).await;
+        assert_eq!(west.records("orders").await, east.records("orders").await);
+        assert_mirrored(&east, &west, "orders").await;
+    });
+}
+
+#[test]
+fn a_transaction_that_a_failover_has_aborted_is_not_committed_by_a_replica_that_was_down() {
+    with_sites(3, &[], async |east, west| {
+        east.ok("topic create offline -p 1").await;
+        mirror(&east, &west, PLAIN).await;
+        place(&west).await;
+
+        // The offline partition holds the recovery point back, so the mirrored commit marker lies beyond it.
+        east.ok("partition move offline --to 3 --force").await;
+        east.stop(3).await;
+        east.begin_transaction("orders", "torn").await.commit_transaction().await.unwrap();
+        west.sleep(20).await;
+
+        west.stop(3).await;
+        west.ok("link failover dr").await;
+        assert_eq!(west.records("orders").await, "0@0:a");
+
+        elect_stale_replica(&west).await;
+        west.write("orders", 0, "b").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@3:b");
+    });
+}
+
+#[test]
+fn a_lost_tail_does_not_return_from_a_replica_that_has_missed_the_reversal() {
+    for configs in [PLAIN, COMPACTED, TIERED, &format!("{TIERED} --set local.retention.ms=1000")].map(str::to_owned) {
+        with_tiered_sites(async move |east, west, _| {
+            mirror(&east, &west, &configs).await;
+            place(&east).await;
+            lose_tail(&east, &west).await;
+
+            east.stop(3).await;
+            east.ok("link reverse dr").await;
+            east.catch_up().await;
+            east.sleep(10).await;
+            east.ok("link failover dr").await;
+
+            elect_stale_replica(&east).await;
+            assert_eq!(east.records("orders").await, "0@0:a", "{configs}");
+        });
+    }
+}
