@@ -6,7 +6,7 @@ use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset};
 use storage::Log;
 use tier::format::{BatchMark, Fit, Head, LogFacts, Purpose};
-use tier::{HeadWriter, Ownership, Tier, TierError};
+use tier::{HeadWriter, Ownership, Tier, TierError, Uploader};
 
 use super::backup_download::{DirectoryDownloads, download};
 use super::lost_markers;
@@ -54,6 +54,18 @@ pub(super) async fn consult(
     let head = match if claims { Some(Box::pin(writer.claim()).await) } else { None } {
         None | Some(Err(TierError::Fenced(_))) => tier.heads.load(key).await?,
         Some(claimed) => Some(claimed?),
+    };
+
+    // A head that was rebuilt from its objects may have the tail again that a link has discarded.
+    let last_batch = head.as_ref().and_then(|head| head.last_batch);
+    let head = match last_batch.and_then(|last| replica.log().truncation_missed_by(last.epoch, last.end)) {
+        None => head,
+        Some(_) if !is_owner => None,
+        Some(end) => {
+            let mut uploader = Uploader::new(tier.clone(), key, &replica.name().topic, epoch);
+            uploader.writer.is_restoring = replica.is_restoring();
+            Some(Box::pin(uploader.truncate_to(end)).await?)
+        }
     };
     let Some(head) = head.filter(|head| head.purpose == purpose && head.tiered_end > Offset::ZERO) else {
         return Ok(Finding::Settled);

@@ -115,12 +115,13 @@ async fn truncate_with_bucket(
     let failed = |error: TierError| format!("its bucket must be truncated first. {error}");
     tier.permit.generation().map_err(TierError::NoPermit).map_err(failed)?;
 
-    match require_head(tier, key).await {
-        // Only a leader can rebuild the head. It reports that need, and then any conflict, in health.
-        Err(error) if error.is_lost_object() => return partition.truncate_as_ordered(epoch, order, None).await,
-        result => result.map_err(failed)?,
-    }
-    let mut uploader = Uploader::new(tier.clone(), key, &partition.name().topic, epoch);
+    // The operator may still have the lost head, so it is not rebuilt unasked.
+    let topic = &partition.name().topic;
+    require_head(tier, key).await.map_err(|error| match error.is_lost_object() {
+        true => format!("{} Run `ottla tier resolve {topic} --rebuild-head`.", failed(error)),
+        false => failed(error),
+    })?;
+    let mut uploader = Uploader::new(tier.clone(), key, topic, epoch);
     uploader.writer.is_restoring = partition.is_restoring();
     let head = Box::pin(uploader.truncate_to(end)).await.map_err(failed)?;
 

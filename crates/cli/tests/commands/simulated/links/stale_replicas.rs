@@ -2,6 +2,7 @@
 //! head is rebuilt.
 use serde_json::json;
 use sim_cluster::fault_errors;
+use tier::simulated_store::SimulatedStore;
 
 use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
 use crate::simulated::cluster::Cluster;
@@ -10,6 +11,7 @@ const PLAIN: &str = "--set cleanup.policy=delete";
 const COMPACTED: &str = "--set cleanup.policy=compact --set segment.ms=1000 --set min.cleanable.dirty.ratio=0";
 const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
 const EAGER_CLEANER: &[&str] = &["log.cleaner.backoff.ms=1000"];
+const REBUILD_HEAD: &str = "tier resolve orders --rebuild-head";
 
 /// Mirrors the topic `orders` with the record `a` from `east` to `west`.
 async fn mirror(east: &Cluster, west: &Cluster, configs: &str) {
@@ -57,6 +59,26 @@ async fn elect_stale_replica(cluster: &Cluster) {
     };
     cluster.until("broker 3 leads", is_elected).await;
     cluster.sleep(5).await;
+}
+
+fn lose_heads(store: &SimulatedStore, is_damage: bool) {
+    for key in store.keys().iter().filter(|key| key.ends_with("/head")) {
+        let is_of_orders = store.object(key).unwrap().windows(6).any(|bytes| bytes == b"orders");
+        if is_of_orders && is_damage {
+            store.damage(key, "damaged".into());
+        } else if is_of_orders {
+            store.lose(key);
+        }
+    }
+}
+
+/// Cuts the power of all brokers, so that the next election consults the bucket.
+async fn restart(cluster: &Cluster) {
+    for id in 1..=3 {
+        cluster.kill(id).await;
+    }
+    cluster.start(1..=3).await;
+    cluster.sleep(30).await;
 }
 
 #[test]
@@ -144,4 +166,50 @@ fn a_lost_tail_does_not_return_from_a_replica_that_has_missed_the_reversal() {
             assert_eq!(east.records("orders").await, "0@0:a", "{configs}");
         });
     }
+}
+
+#[test]
+fn a_reversal_waits_until_a_lost_head_is_rebuilt_and_then_truncates_it() {
+    for (configs, is_damage) in [(TIERED, true), (TIERED, false), (COMPACTED, false)] {
+        with_tiered_sites(async move |east, west, store| {
+            mirror(&east, &west, configs).await;
+            lose_tail(&east, &west).await;
+
+            lose_heads(&store, is_damage);
+            east.run("link reverse dr").await;
+            east.sleep(60).await;
+            let health = east.run("cluster health").await.out;
+            east.ok(&format!("{REBUILD_HEAD} --yes")).await;
+            east.catch_up().await;
+
+            restart(&east).await;
+            assert_eq!(east.records("orders").await, "0@0:a");
+            assert!(health.contains(REBUILD_HEAD), "{health}");
+            west.write("orders", 0, "l=b").await;
+            assert_mirrored(&west, &east, "orders").await;
+            east.ok("tier verify orders").await;
+        });
+    }
+}
+
+#[test]
+fn no_election_takes_a_lost_tail_from_a_head_that_is_rebuilt_after_the_reversal() {
+    with_tiered_sites(async |east, west, store| {
+        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+        mirror(&east, &west, TIERED).await;
+        lose_tail(&east, &west).await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+
+        // The objects of the tail stay for the delete delay, and only the head says that they are discarded.
+        lose_heads(&store, true);
+        east.ok(&format!("{REBUILD_HEAD} --yes")).await;
+
+        restart(&east).await;
+        assert_eq!(east.records("orders").await, "0@0:a");
+        west.write("orders", 0, "b").await;
+        assert_mirrored(&west, &east, "orders").await;
+        east.sleep(10).await;
+        east.ok("tier verify orders").await;
+    });
 }
