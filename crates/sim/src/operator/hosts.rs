@@ -308,7 +308,12 @@ impl Hosts {
         keys.extend_from_slice(&host.own_keys);
         cluster.node_keys.insert(node, keys);
 
-        LaunchConfig { node: cluster.launch(node), monitor: self.monitor.clone() }
+        let all = self.clone();
+        let list_controllers = Arc::new(move || {
+            all.correct_files();
+            all.launch(node).node
+        });
+        LaunchConfig { node: cluster.launch(node), monitor: self.monitor.clone(), list_controllers }
     }
 
     /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next

@@ -50,11 +50,19 @@ pub struct ServiceState {
 pub struct LaunchConfig {
     pub node: Launch,
     pub monitor: MoveMonitor,
+    /// Writes all controllers into the configuration files, and returns how the node is started then.
+    pub list_controllers: Arc<dyn Fn() -> Launch + Send + Sync>,
 }
 
 impl LaunchConfig {
-    /// Runs `ottla quorum rejoin`. The node must be stopped.
-    pub async fn rejoin(&self) -> Result<(), StartError> {
+    /// Runs `ottla quorum rejoin`, and follows the advice of its refusal. The node must be stopped.
+    pub async fn rejoin(&mut self) -> Result<(), StartError> {
+        let outcome = quorum_recovery::rejoin(&self.node.new_process(), &self.node.config).await;
+        if !outcome.as_ref().is_err_and(|error| error.0.contains("list them in controller.quorum.bootstrap.servers")) {
+            return outcome.map(drop);
+        }
+
+        self.node = (self.list_controllers)();
         quorum_recovery::rejoin(&self.node.new_process(), &self.node.config).await.map(drop)
     }
 
@@ -106,8 +114,8 @@ impl Service {
         }
     }
 
-    async fn supervise(self, world: World, event_log: EventLog, launch: LaunchConfig) {
-        let machine = &launch.node.machine;
+    async fn supervise(self, world: World, event_log: EventLog, mut launch: LaunchConfig) {
+        let machine = launch.node.machine.clone();
         let node_id = launch.node.config.node_id;
         loop {
             let lines_before = event_log.len();
