@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use broker_services::{Broker, features};
 use connections::Versions;
 use data_plane::request_context::{Call, ServedApi};
-use network::connection::RequestResult;
+use network::connection::{Handled, RequestResult};
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
@@ -22,7 +22,18 @@ pub async fn handle(call: Call, apis: &[ServedApi]) -> RequestResult {
         // If a client sends several software names on one connection, the first one is kept.
         let _ = call.peer.software.set(Box::new((name.to_owned(), version.to_owned())));
     }
-    call.reply(&respond(&call, apis, &request))
+
+    // After this error Java closes only its connections to the brokers of its metadata. One to a coordinator would wait
+    // for the versions until it is idle, and its consumer would not look for the coordinator again.
+    let response = respond(&call, apis, &request);
+    match call.reply(&response)? {
+        Handled::Reply(answer) | Handled::Throttled { reply: Some(answer), .. }
+            if response.error_code == ErrorCode::RebootstrapRequired.code() =>
+        {
+            Ok(Handled::ReplyAndClose { answer, reason: "the client means another cluster or broker".to_owned() })
+        }
+        handled => Ok(handled),
+    }
 }
 
 fn respond(call: &Call, apis: &[ServedApi], request: &ApiVersionsRequestView<'_>) -> ApiVersionsResponse {
