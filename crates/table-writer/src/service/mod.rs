@@ -4,6 +4,7 @@ mod contents;
 mod encoder;
 mod holes;
 mod host;
+mod new_copies;
 mod open_files;
 mod position_check;
 mod queries;

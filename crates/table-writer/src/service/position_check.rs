@@ -12,7 +12,7 @@ use super::reading::EMPTY_READS_MAX;
 use super::schedule::{Assignment, checked};
 
 /// The memory of the one chunk that is read.
-const CHUNK_MIB: u32 = 2;
+pub(super) const CHUNK_MIB: u32 = 2;
 const NO_LEADER: &str = "it has no leader that responds";
 
 impl Tables {
@@ -101,7 +101,7 @@ async fn is_replaced(
 }
 
 /// The leader epoch and the CRC of the batch with the offset before `next`, unless compaction has changed or removed it.
-async fn batch_before(
+pub(super) async fn batch_before(
     host: &dyn Host,
     (topic, partition): PartitionId,
     next: i64,

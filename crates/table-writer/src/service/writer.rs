@@ -1,7 +1,7 @@
 //! One writer of a table. It asks the leaders for new records, and when a commit is due it runs a round: files are
 //! encoded and uploaded, and committed with the positions. Between rounds it has no buffer and sends the store nothing.
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use super::Tables;
 use super::contents::{contents_of, shown_gap};
 use super::holes::Holes;
 use super::host::Host;
+use super::new_copies::NewCopy;
 use super::position_check::not_compared;
 use super::reading::Reading;
 use super::report::Progress;
@@ -64,6 +65,8 @@ pub(super) struct Writer {
 struct Polled {
     ends: BTreeMap<i32, Offset>,
     backlog: Backlog,
+    /// These partitions are not read until the table has a position in their new copies.
+    new_copies: Vec<NewCopy>,
     problem: Option<String>,
 }
 
@@ -177,6 +180,9 @@ impl Writer {
                 polled = self.poll().await;
             }
         }
+        if !polled.new_copies.is_empty() {
+            polled = Box::pin(self.follow_new_copies(polled)).await?;
+        }
         if !polled.backlog.is_due(interval) {
             return Ok(polled.problem);
         }
@@ -221,7 +227,14 @@ impl Writer {
                 Some(it) if it.generation != generation => {
                     return Err(TableError::Retry("Another writer has moved the table's positions.".to_owned()));
                 }
-                Some(it) if it.is_unconfirmed => return Err(self.table.unconfirmed(partition, it.next_offset)),
+                Some(it) if it.is_unconfirmed => {
+                    let image = self.tables.state.lock().image.clone();
+                    let is_linked = image.operations.linked_topic(self.assignment.topic_id).is_some();
+                    return Err(match is_linked && it.leader_epoch.is_none() {
+                        true => self.table.copied_again(partition, it.next_offset),
+                        false => self.table.unconfirmed(partition, it.next_offset),
+                    });
+                }
                 _ => {}
             }
         }
@@ -255,6 +268,25 @@ impl Writer {
             Box::pin(self.open()).await?;
         }
         Ok(())
+    }
+
+    /// Commits the positions at once, because compaction may remove the batches that they rest on.
+    async fn follow_new_copies(&mut self, mut polled: Polled) -> Result<Polled, TableError> {
+        let mut work = Append::default();
+        for copy in &polled.new_copies {
+            match copy.position(&self.tables, &*self.host).await {
+                Ok(mut position) => {
+                    position.generation = self.generation;
+                    work.positions.insert(copy.id.1, position);
+                }
+                Err(reason) => polled.problem = Some(reason),
+            }
+        }
+        let Some(state) = self.state.as_ref().filter(|_| !work.positions.is_empty()) else { return Ok(polled) };
+
+        Box::pin(self.table.append(state, &work)).await?;
+        Box::pin(self.open()).await?;
+        Ok(self.poll().await)
     }
 
     /// Returns whether the table has other positions for this writer than before, from which it then continues.
@@ -301,6 +333,7 @@ impl Writer {
     async fn poll(&mut self) -> Polled {
         let positions = self.assignment.partitions().map(|it| checked(it, self.positions.get(&it))).collect();
         let with_times = self.progress.report.lock().unread_since_ms.is_none();
+        let image = self.tables.state.lock().image.clone();
         let found = self.host.ends(ReadTableEnds { with_times, ..self.assignment.query_with(positions) }).await;
         let (mut polled, mut positions, mut since_ms) = (Polled::default(), self.positions.clone(), None::<i64>);
         for (partition, ends) in self.assignment.partitions().zip(found) {
@@ -321,6 +354,15 @@ impl Writer {
             };
             if let Some(reason) = self.uncompared.get(&partition) {
                 polled.problem.get_or_insert_with(|| reason.clone());
+                continue;
+            }
+            let id = (self.assignment.topic_id, partition);
+            let kept_end = gap.as_ref().map_or(position.next_offset, |gap| gap.start);
+            if let Some(before) = before
+                && let ControlFlow::Break(copy) = NewCopy::find(&image, id, before, kept_end, ends)
+            {
+                polled.problem.get_or_insert_with(|| NewCopy::wait_reason(partition));
+                polled.new_copies.extend(copy);
                 continue;
             }
             if let Some(before) = before.filter(|before| position.next_offset < before.next_offset) {

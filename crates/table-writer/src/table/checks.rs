@@ -88,6 +88,14 @@ impl Table {
         self.needs_reset(&cause, "go on without them")
     }
 
+    pub(crate) fn copied_again(&self, partition: i32, next: Offset) -> TableError {
+        let cause = format!(
+            "may already have some records of partition {partition} from offset {next} on: a link has copied the \
+             partition again, and the copy does not have the table's last batch"
+        );
+        self.needs_reset(&cause, "append all of them, so that rows may repeat")
+    }
+
     fn needs_reset(&self, cause: &str, effect: &str) -> TableError {
         let (name, topic, other_name) = (&self.name, &self.topic, self.other_name());
         TableError::Stop(format!(

@@ -1,0 +1,94 @@
+//! Finds a table's position in a mirror that a cluster link has emptied and copies again. The same records return to the
+//! same offsets in a higher leader epoch, so the epochs alone would have the table append them a second time.
+use std::ops::ControlFlow::{self, Break, Continue};
+
+use iceberg_format::Position;
+use metadata::{Image, PartitionId};
+use private_api::links::{PROMOTION_EPOCH_GAP, TopicState};
+use private_api::tables::PartitionEnds;
+use record::{LeaderEpoch, Offset};
+
+use super::Tables;
+use super::host::Host;
+use super::position_check::{CHUNK_MIB, batch_before, not_compared};
+
+/// A partition whose log has lost records of the table, which may return.
+pub(super) struct NewCopy {
+    pub id: PartitionId,
+    position: Position,
+    ends: PartitionEnds,
+    /// Where a reversal has found the lost tail to begin. Without that, only the table's last batch can be compared.
+    diverging_offset: Option<Offset>,
+    /// Whether the mirror is known to have caught up with its source.
+    is_complete: bool,
+}
+
+impl NewCopy {
+    /// `kept_end` is where the log and the position agree by their leader epochs. `image` must be older than `ends`. It
+    /// continues if the records from there on are new ones, and breaks without a copy if `image` is too old to tell.
+    pub fn find(
+        image: &Image,
+        id: PartitionId,
+        position: Position,
+        kept_end: Offset,
+        ends: PartitionEnds,
+    ) -> ControlFlow<Option<NewCopy>> {
+        let epoch = position.leader_epoch;
+        let linked = (kept_end < position.next_offset).then(|| image.operations.linked_topic(id.0)).flatten();
+        let Some(linked) = linked.filter(|it| it.promotion.is_none_or(|promotion| epoch.0 < promotion.epoch)) else {
+            return Continue(());
+        };
+        let Some(partition) = image.topics.partition(id).filter(|it| it.leader_epoch.0 == ends.leader_epoch) else {
+            return Break(None);
+        };
+
+        // The reversal must be the only truncation since the position was read: it truncates in the epoch after its own,
+        // and an earlier change of sides would have raised the epochs further. The offset 0 also stands for an unknown one.
+        let reversal = image.operations.link_divergence(id).filter(|it| {
+            let is_first = !epoch.is_none() && (1..PROMOTION_EPOCH_GAP).contains(&it.epoch.saturating_sub(epoch.0));
+            is_first && partition.lossy_epoch.0 == it.epoch.saturating_add(1) && it.offset > 0
+        });
+        let diverging_offset = reversal.map(|it| Offset(it.offset));
+        if !diverging_offset.map_or(kept_end.0 <= ends.log_start, |offset| kept_end < offset) {
+            return Continue(());
+        }
+
+        let is_complete =
+            !matches!(linked.state, TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_));
+        Break(Some(NewCopy { id, position, ends, diverging_offset, is_complete }))
+    }
+
+    /// Returns the position in the new copy, or why the log cannot tell yet. It is unconfirmed if the log never will.
+    pub async fn position(&self, tables: &Tables, host: &dyn Host) -> Result<Position, String> {
+        let NewCopy { id, position, ends, diverging_offset, is_complete } = *self;
+        let next = diverging_offset.map_or(position.next_offset, |offset| offset.min(position.next_offset));
+        let at = |offset, epoch, batch_crc| {
+            let mut found = Position::new(offset, epoch);
+            (found.batch_crc, found.complete_from) = (batch_crc, position.complete_from);
+            found
+        };
+
+        // A reset then appends all records, since nothing tells which of them the table has.
+        let mut unconfirmed = at(Offset(ends.log_start), LeaderEpoch::NONE, None);
+        unconfirmed.is_unconfirmed = true;
+
+        if next.0 <= ends.log_start {
+            return Ok(at(next, LeaderEpoch::NONE, None));
+        }
+        if is_complete && ends.log_end < next.0 {
+            return Ok(unconfirmed);
+        }
+        if ends.last_stable_offset < next.0 {
+            return Err(Self::wait_reason(id.1));
+        }
+
+        let _memory = tables.memory_mib.acquire_many(CHUNK_MIB).await;
+        let crc = batch_before(host, id, next.0).await?.map(|(_, crc)| crc);
+        let is_same = diverging_offset.is_some() || crc.is_some() && crc == position.batch_crc;
+        Ok(if is_same { at(next, LeaderEpoch(ends.leader_epoch), crc) } else { unconfirmed })
+    }
+
+    pub fn wait_reason(partition: i32) -> String {
+        not_compared(partition, "its link has yet to copy the table's records again")
+    }
+}
