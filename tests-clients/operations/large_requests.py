@@ -119,6 +119,7 @@ def link_queries(groups):
     return dict.fromkeys(("CheckLink", "CompareLink", "DescribePromotedSide", "ReadMirrors"), link) | {
         "CommitLinkOffsets": link | {"producer_id": 0, "producer_epoch": 0, "groups": offsets},
         "DescribeLinks": {},
+        "ListHeldOffsetProducers": {},
         "LowerShareStates": {"ends": {TOPIC: {0: 1 << 40}}},
         "PlanPromotion": link | {"topics": [], "groups": groups, "accepts_gap": False},
         "ReadLinkOffsets": {"groups": groups},

@@ -228,6 +228,12 @@ impl GroupCoordinators {
         self.host.shards().iter().filter_map(read).collect()
     }
 
+    /// The ids of the producers whose open transactions have offsets of groups that a link holds.
+    pub fn held_offset_producers(&self) -> Vec<i64> {
+        let read = |shard: &Arc<Shard<StateMachine>>| shard.read(GroupShard::held_offset_producers)?.ok();
+        self.host.shards().iter().filter_map(read).flatten().map(|id| id.0).collect()
+    }
+
     /// Lists the recent rebalances of a group, or returns the error that a request for it would get.
     pub fn rebalances(&self, group_id: &str, now: env::Instant) -> Result<Rebalances, ErrorCode> {
         let shard = self.host.shard_of(group_id).ok_or(ErrorCode::NotCoordinator)?;

@@ -10,9 +10,9 @@ use metadata::Update;
 use private_api::health::Notice;
 use private_api::health_codes::Code;
 use private_api::links::{
-    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, Link, LinkStatus, LowerShareStates,
-    Phase, PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, Side, SkipMirrorGap,
-    StepRecoveryPoint, TakeRecoveryPoint, TopicState,
+    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, Link, LinkStatus,
+    ListHeldOffsetProducers, LowerShareStates, Phase, PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors,
+    ReadRecoveryPoint, Side, SkipMirrorGap, StepRecoveryPoint, TakeRecoveryPoint, TopicState,
 };
 use private_api::{Query, QueryError, Request};
 use protocol::ErrorCode;
@@ -156,6 +156,9 @@ impl Links {
             DescribePromotedSide::NAME => {
                 let query: DescribePromotedSide = parse(request)?;
                 json::<DescribePromotedSide>(Box::pin(check::describe_promoted_side(context, &query.name)).await)
+            }
+            ListHeldOffsetProducers::NAME => {
+                json::<ListHeldOffsetProducers>(Ok(context.broker.groups.held_offset_producers()))
             }
             LowerShareStates::NAME => {
                 let query: LowerShareStates = parse(request)?;

@@ -158,6 +158,10 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ListCatalogTables", "Lists the tables of the embedded Iceberg catalog."),
     ("ListClients", "Lists the connected clients."),
     ("ListGroupLag", "Lists the lag of the groups that a broker coordinates."),
+    (
+        "ListHeldOffsetProducers",
+        "Lists the producers whose open transactions have offsets of groups that a link holds.",
+    ),
     ("ListLateTransactions", "Lists the open transactions that have been idle for a minute."),
     ("ListRebalances", "Lists the recent rebalances of a group, and their causes."),
     ("ListUnstablePartitions", "Lists the partitions on which a transaction is open."),

@@ -9,7 +9,7 @@ use protocol::ErrorCode;
 use super::{GroupRequest, Groups};
 
 impl<T> Groups<T> {
-    fn is_held(&self, group_id: &str) -> bool {
+    pub(super) fn is_held(&self, group_id: &str) -> bool {
         let operations = &self.image.operations;
         operations.is_reserved_by_link(group_id)
             || operations.linked_group(group_id).is_some_and(|group| group.state.is_held())

@@ -385,6 +385,12 @@ impl<T> GroupShard<T> {
         Ok(self.loaded_groups()?.read_for_link(is_wanted))
     }
 
+    /// The producers whose open transactions have offsets of groups that a link holds.
+    pub fn held_offset_producers(&self) -> Result<Vec<ProducerId>, ErrorCode> {
+        let groups = self.loaded_groups()?;
+        Ok(groups.offsets.pending_producers(&|group_id| groups.is_held(group_id)))
+    }
+
     /// Lists the rebalances of a group since this shard was loaded.
     pub fn rebalances(&self, group_id: &str, now: Instant) -> Result<Rebalances, ErrorCode> {
         let groups = self.loaded_groups()?;

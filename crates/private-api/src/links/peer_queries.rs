@@ -265,6 +265,15 @@ impl Query for CommitLinkOffsets {
     type Result = ();
 }
 
+/// Asks a broker's group coordinators for the ids of the producers whose open transactions have offsets of held groups.
+#[derive(Deserialize, Serialize)]
+pub struct ListHeldOffsetProducers {}
+
+impl Query for ListHeldOffsetProducers {
+    const NAME: &'static str = "ListHeldOffsetProducers";
+    type Result = Vec<i64>;
+}
+
 /// Has a broker's share coordinators forget what their groups have acknowledged beyond the ends of truncated partitions.
 #[derive(Deserialize, Serialize)]
 pub struct LowerShareStates {

@@ -94,6 +94,12 @@ impl Offsets {
         (offsets, is_unstable)
     }
 
+    /// The producers whose open transactions have written offsets of the groups that `is_wanted` selects.
+    pub fn pending_producers(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<ProducerId> {
+        let wanted = self.transactions.iter().filter(|(_, keys)| keys.iter().any(|(group_id, ..)| is_wanted(group_id)));
+        wanted.map(|(id, _)| *id).collect()
+    }
+
     fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&PartitionOffsets> {
         self.groups.get(group_id)?.get(topic)?.get(&partition)
     }

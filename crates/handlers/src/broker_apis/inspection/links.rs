@@ -3,9 +3,9 @@ use broker_services::link_queries::Visibility;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use private_api::links::{
-    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, LowerShareStates, PlanPromotion,
-    ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, SkipMirrorGap, StepRecoveryPoint,
-    TakeRecoveryPoint,
+    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, ListHeldOffsetProducers,
+    LowerShareStates, PlanPromotion, ReadLinkOffsets, ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, SkipMirrorGap,
+    StepRecoveryPoint, TakeRecoveryPoint,
 };
 use private_api::{Query, Request};
 use protocol::{ApiKey, ErrorCode};
@@ -14,8 +14,9 @@ use super::groups::check_is_broker;
 use super::refusal::Refusal;
 
 /// These wait for no handler memory, since commits are held during some, and their senders may hold memory.
-pub(super) const OF_BROKERS: [&str; 7] = [
+pub(super) const OF_BROKERS: [&str; 8] = [
     CommitLinkOffsets::NAME,
+    ListHeldOffsetProducers::NAME,
     LowerShareStates::NAME,
     ReadLinkOffsets::NAME,
     ReadMirrors::NAME,
