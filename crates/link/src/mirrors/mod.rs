@@ -8,13 +8,14 @@ mod router;
 mod session;
 mod start_check;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_services::auto_topic_creation::Creator;
-use broker_services::future_combinators::{BoxedFuture, join_all};
+use broker_services::channels::broker_channel::Purpose;
+use broker_services::future_combinators::{BoxedFuture, before, join_all};
 use broker_services::request_sender::Requester;
 use coordinator::transaction::{Transaction, TransactionRequest, TransactionState};
 use env::Instant;
@@ -22,7 +23,8 @@ use env::collections::Collect;
 use env::sync::Mutex;
 use metadata::{GROUP_METADATA_TOPIC, Image, TRANSACTION_STATE_TOPIC};
 use private_api::links::{
-    BrokerMirrors, FetchState, Link, MirrorEnds, Phase, SkipMirrorGap, TopicState, TruncationPurpose,
+    BrokerMirrors, FetchState, Link, ListHeldOffsetProducers, MirrorEnds, Phase, SkipMirrorGap, TopicState,
+    TruncationPurpose,
 };
 use replication::Partition;
 use replication::throttle::RateLimiter;
@@ -198,8 +200,8 @@ impl Mirrors {
         }
     }
 
-    /// Aborts the transactions that have written to a topic which no longer takes records. Also creates the internal
-    /// topics, without which the link has no coordinator.
+    /// Aborts the transactions that have written to a topic which no longer takes records, or offsets of a held group. Also
+    /// creates the internal topics, without which the link has no coordinator.
     async fn end_local_transactions(&self) {
         let context = self.context();
         loop {
@@ -207,7 +209,11 @@ impl Mirrors {
             let phase = self.link().map(|link| link.phase);
             let is_closing = matches!(phase, Some(Phase::Demoted | Phase::StoppingDrill));
             if is_closing {
-                self.abort_transactions(&image).await;
+                self.abort_writers_of_closed_topics(&image).await;
+            }
+            // A reversal waits only for the transactions that have records, so the others may outlast the demotion.
+            if is_closing || phase == Some(Phase::Mirroring) {
+                self.abort_writers_of_held_groups(&image).await;
             }
 
             if context.coordinator_of(&image, &self.source.name).is_some() {
@@ -219,13 +225,41 @@ impl Mirrors {
         }
     }
 
-    async fn abort_transactions(&self, image: &Image) {
-        let transactions = &self.context().broker.transactions;
+    async fn abort_writers_of_closed_topics(&self, image: &Image) {
         let is_closed = |topic: &String| {
             let state = image.linked_topic_by_name(topic).map(|(_, linked)| linked.state);
             matches!(state, Some(TopicState::Demoted | TopicState::Truncating(TruncationPurpose::DrillStop)))
         };
-        let is_doomed = |it: &Transaction| it.state == TransactionState::Ongoing && it.partitions.keys().any(is_closed);
+        self.abort(self.open_transactions(&|it| it.partitions.keys().any(is_closed))).await;
+    }
+
+    /// A transaction names only partitions of `__consumer_offsets`, so their leaders must tell which groups it has.
+    async fn abort_writers_of_held_groups(&self, image: &Image) {
+        let Some(topic) = image.topics.by_name(GROUP_METADATA_TOPIC) else { return };
+        let mut open = self.open_transactions(&|it| it.partitions.contains_key(GROUP_METADATA_TOPIC));
+        open.retain(|(id, _)| !image.operations.is_reserved_by_link(id));
+
+        let indexes = open.iter().flat_map(|(_, it)| &it.partitions[GROUP_METADATA_TOPIC]);
+        let leaders: BTreeSet<_> = indexes.filter_map(|index| topic.partitions.find(*index)?.leader).collect_set();
+        let context = self.context();
+        let ask = |leader| async move {
+            let response = Box::pin(context.ask(leader, Purpose::LinkLimits, &ListHeldOffsetProducers {}));
+            before(&*context.broker.env.clock, context.now() + IDLE_TICK, response).await?.ok()
+        };
+        let responses = concurrently(leaders.into_iter().map(ask)).await;
+        let producers: BTreeSet<i64> = responses.into_iter().flatten().flatten().collect_set();
+
+        open.retain(|(_, it)| producers.contains(&it.producer.id.0));
+        self.abort(open).await;
+    }
+
+    fn open_transactions(&self, is_wanted: &dyn Fn(&Transaction) -> bool) -> Vec<(Arc<str>, Transaction)> {
+        let is_listed = |it: &Transaction| it.state == TransactionState::Ongoing && is_wanted(it);
+        self.context().broker.transactions.list(is_listed).unwrap_or_default()
+    }
+
+    async fn abort(&self, open: Vec<(Arc<str>, Transaction)>) {
+        let transactions = &self.context().broker.transactions;
 
         // InitProducerId fences the producer, and aborts its transaction.
         let abort = |(id, it): (Arc<str>, Transaction)| -> BoxedFuture<'_, _> {
@@ -234,7 +268,7 @@ impl Mirrors {
                 TransactionRequest::InitProducerId { transactional_id: id.to_string(), timeout_ms, known: None };
             Box::pin(transactions.request(request))
         };
-        concurrently(transactions.list(is_doomed).unwrap_or_default().into_iter().map(abort)).await;
+        concurrently(open.into_iter().map(abort)).await;
     }
 
     async fn create_internal_topics(&self, image: &Image) {
