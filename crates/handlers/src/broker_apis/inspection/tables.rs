@@ -39,7 +39,21 @@ pub(super) async fn flush(call: &Call, query: FlushTable) -> Result<Flushed, Ref
     if !call.may_as(ApiKey::Fetch, On::Cluster) {
         check_read(call, &query.topic)?;
     }
-    Ok(tables_for(call, &query.topic)?.flush(query).await)
+
+    let image = call.broker.image();
+    let linked = image.linked_topic_by_name(&query.topic).map(|(_, linked)| linked);
+    let drill = linked.filter(|linked| linked.state.has_records_of_drill() && !query.ends.is_empty());
+
+    let flushed = tables_for(call, &query.topic)?.flush(query).await;
+    match drill.filter(|_| flushed.unfinished.is_some()) {
+        Some(linked) => {
+            let remedy = format!("`ottla link drill stop {}` ends it", linked.link);
+            let message =
+                format!("a table takes no records during a drill, whose records are removed afterwards; {remedy}");
+            Err(Refusal::new(ErrorCode::PolicyViolation, message))
+        }
+        None => Ok(flushed),
+    }
 }
 
 pub(super) async fn reset(call: &Call, query: ResetTable) -> Result<String, Refusal> {
