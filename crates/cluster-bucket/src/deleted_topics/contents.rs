@@ -186,7 +186,7 @@ impl Contents {
 
         // The listing may be from before the upload that this head names.
         self.has_records |= !head.entries.is_empty();
-        self.has_undoable_change |= head.has_undoable_change();
+        self.has_undoable_change |= crate::restore::survey::can_be_undone(&head.discards);
         if head.tiered_end > Offset::ZERO {
             records.is_tiered.get_or_insert(head.purpose == Purpose::Tiered);
         }

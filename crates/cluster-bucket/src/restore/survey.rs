@@ -11,7 +11,7 @@ use planted_bugs::planted;
 use record::{LeaderEpoch, Offset, TopicId};
 use replication::tiering::total_retention;
 use storage::retention::RetentionRules;
-use tier::format::{Claim, Entry, PartitionKey, Purpose, union_of_rules};
+use tier::format::{Claim, Discard, DiscardCause, Entry, PartitionKey, Purpose, union_of_rules};
 use tier::{Comparison, Expiry, LostEnd, Salvage, StoredTopic, Tier, TierError};
 
 use super::later_topics::highest;
@@ -28,7 +28,7 @@ pub struct RestoredTopic {
     pub purpose: Option<Purpose>,
     pub size_bytes: u64,
     pub last: Option<LastRecord>,
-    /// Whether the bucket also has records that somebody's action has discarded.
+    /// Whether the bucket also has records that somebody's action has discarded, and that can return to the topic.
     pub has_undoable_change: bool,
     /// The partitions of which the bucket has or had records.
     pub stored: Vec<RestoredPartition>,
@@ -167,7 +167,7 @@ impl Survey {
         self.claim = highest(self.claim, salvage.found.claim);
         self.claim.leader_epoch = self.claim.leader_epoch.max(last_epoch);
 
-        topic.has_undoable_change |= salvage.found.stored.head().is_some_and(|head| head.has_undoable_change());
+        topic.has_undoable_change |= salvage.found.stored.head().is_some_and(|head| can_be_undone(&head.discards));
         self.damage.extend(describe_damage(&salvage, &topic.name, topic.purpose));
         if topic.purpose != Some(salvage.purpose) {
             return;
@@ -255,4 +255,36 @@ pub(crate) fn describe_damage(salvage: &Salvage, topic: &str, purpose: Option<Pu
 fn retained_start(salvage: &Salvage, rules: &RetentionRules, now_ms: i64) -> Offset {
     let objects: Vec<Entry> = salvage.objects().collect();
     Expiry::end_of_expired(&objects, rules, now_ms).unwrap_or(salvage.offsets.start)
+}
+
+/// Whether `ottla topic restore` can return records to the log. A conflict, such as the truncation by a link, has given
+/// their offsets to other records, and the log continues nothing that was discarded before it.
+pub(crate) fn can_be_undone(discards: &[Discard]) -> bool {
+    let mut after_conflict = discards.iter().rev().take_while(|discard| discard.cause != DiscardCause::Conflict);
+    after_conflict.any(|discard| !discard.cause.is_routine())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_was_discarded_after_the_last_conflict_can_return() {
+        use DiscardCause::{Conflict, Expiry, Trim};
+
+        let discard = |cause| Discard {
+            cause,
+            purpose: Purpose::Tiered,
+            offsets: Offset(0)..Offset(1),
+            first_ms: 0,
+            last_ms: 0,
+            retention: None,
+            entries: Vec::new(),
+        };
+        for (causes, expected) in
+            [([Trim, Expiry], true), ([Conflict, Trim], true), ([Conflict, Expiry], false), ([Trim, Conflict], false)]
+        {
+            assert_eq!(can_be_undone(&causes.map(discard)), expected, "{causes:?}");
+        }
+    }
 }
