@@ -59,6 +59,7 @@ impl Promote {
             topics: self.topic.clone(),
             groups: self.group.clone(),
             accepts_gap: self.accept_gap && !dialog.args.dry_run,
+            previews_gap: self.accept_gap && dialog.args.dry_run,
         };
         let subject = match some_names(self.topic.iter().chain(&self.group).map(String::as_str)) {
             names if names.is_empty() => format!("all topics and groups of the link {name}"),

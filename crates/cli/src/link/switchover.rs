@@ -101,7 +101,13 @@ impl Switchover {
         let started_at = dialog.env.clock.now();
         settled(dialog.env, || changes::run(source, name, &demote)).await??;
 
-        let query = PlanPromotion { name: name.to_owned(), topics: vec![], groups: vec![], accepts_gap: false };
+        let query = PlanPromotion {
+            name: name.to_owned(),
+            topics: vec![],
+            groups: vec![],
+            accepts_gap: false,
+            previews_gap: false,
+        };
         let promotion = promote::await_promotion(standby, &query, self.wait, dialog).await?;
         let pause_ms = dialog.env.clock.now().since(started_at).as_millis();
         match promote::made(promotion, dialog) {

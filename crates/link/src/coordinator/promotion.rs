@@ -58,7 +58,7 @@ impl Coordinator {
                 plan.warnings
                     .push(format!("The source has no topic {name}. Its mirror opens with the records that it has."));
             }
-            plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query.accepts_gap).await.err());
+            plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query, &mut plan.warnings).await.err());
         }
 
         // A topic's groups move with it, unless they have offsets in a mirror that stays, which they may still read there.
@@ -106,7 +106,8 @@ impl Coordinator {
         fresh: &CommittedPoint,
         topic: &Topic,
         linked: &LinkedTopic,
-        accepts_gap: bool,
+        wanted: &PlanPromotion,
+        warnings: &mut Vec<String>,
     ) -> Result<(), String> {
         let (link, name) = (self.name(), &*topic.name);
         // The mirror is all that is left of a topic that the source has deleted.
@@ -146,8 +147,13 @@ impl Coordinator {
             let ends = ends.ok_or_else(|| format!("{name}-{index} has no leader here."))?;
             if ends.fetch_state == FetchState::EndsInGap(source.high_watermark) && ends.log_end < source.high_watermark
             {
+                if wanted.previews_gap {
+                    let (from, end) = (ends.log_end, source.high_watermark);
+                    warnings.push(format!("{name}-{index} skips the offsets {from} to {end}, which have no batch."));
+                    continue;
+                }
                 let leader =
-                    topic.partitions.find(index).and_then(|partition| partition.leader).filter(|_| accepts_gap);
+                    topic.partitions.find(index).and_then(|partition| partition.leader).filter(|_| wanted.accepts_gap);
                 let query = SkipMirrorGap {
                     name: link.to_owned(),
                     topic: name.to_owned(),

@@ -83,6 +83,9 @@ pub struct PlanPromotion {
     pub groups: Vec<String>,
     /// Whether mirrors skip the last offsets of their sources, if those have no batch.
     pub accepts_gap: bool,
+    /// Whether such offsets are only reported, as a warning.
+    #[serde(default)]
+    pub previews_gap: bool,
 }
 
 impl Query for PlanPromotion {
