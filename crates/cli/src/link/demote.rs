@@ -61,7 +61,9 @@ async fn undo(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Fa
     dialog.make(session, &LinkChange::UndoDemotion).await?;
     dialog.console.say("this cluster is no longer demoted");
 
-    // Nothing tells whether the brokers' registry or another one has written to the topic before.
+    if status.link.has_released_registry {
+        return Ok(());
+    }
     let found = registry_claim::find_topic(session, &status, &|it| it.linked.state == TopicState::Demoted).await;
     found.into_iter().flatten().try_for_each(|topic| {
         dialog.note(format!(

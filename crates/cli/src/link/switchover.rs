@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::admin::balancing::Refusal;
-use client::admin::links::{self, changes, check, registry_claim};
+use client::admin::links::{self, changes, check};
 use client::{Address, Session, Topics};
 use private_api::links::{LinkChange, LinkStatus, Phase, PlanPromotion, TopicState};
 
@@ -96,7 +96,6 @@ impl Switchover {
         }
 
         // The write pause begins with the demotion, so nothing but the promotion may follow it.
-        let had_registry = registry_claim::is_claimed(source).await?;
         dialog.console.say("demoting the source; if this command is interrupted, run it again");
         let started_at = dialog.env.clock.now();
         settled(dialog.env, || changes::run(source, name, &demote)).await??;
@@ -116,7 +115,7 @@ impl Switchover {
                 dialog.note(format!("This cluster is promoted, {pause_ms} ms after the source was demoted."))?;
                 Ok(true)
             }
-            Err(failure) => match reopen_source(standby, source, had_registry, dialog).await {
+            Err(failure) => match reopen_source(standby, source, dialog).await {
                 Ok(()) => Err(with_advice(failure, "The source accepts writes again.")),
                 Err(cause) => {
                     dialog.console.report(&failure);
@@ -187,21 +186,12 @@ async fn check_source(standby: &Session, source: &Session, status: &LinkStatus) 
     }
 }
 
-async fn reopen_source(
-    standby: &Session,
-    source: &Session,
-    had_registry: bool,
-    dialog: &mut ChangeDialog<'_>,
-) -> Result<(), Failure> {
+async fn reopen_source(standby: &Session, source: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
     // Another command may have promoted the standby. Its controller would pause the link only while it mirrors.
     if changes::preview(standby, dialog.name, &LinkChange::Pause).await?.is_err() {
         return Err(Failure::new("this cluster no longer mirrors it"));
     }
     dialog.make(source, &LinkChange::UndoDemotion).await?;
-
-    if had_registry && let Err(error) = registry_claim::claim(source).await {
-        dialog.warn([format!("The source's schema registry is read-only until `ottla schema claim`: {error}.")]);
-    }
     Ok(())
 }
 

@@ -37,6 +37,7 @@ pub(super) fn demote(
         (None, None) => return Err(format!("This cluster has no link {}, so name its topics and groups.", draft.name)),
     };
 
+    let mut has_released_registry = link.phase == Phase::Demoted && link.has_released_registry;
     let selection = Selection::of(&link.settings.topics);
     let topics: Vec<_> = draft.image().topics.iter().filter(|it| selection.has_topic(&it.name)).cloned().collect();
     for topic in topics {
@@ -74,13 +75,14 @@ pub(super) fn demote(
         if draft.image().operations.registry_owner() == Some(topic.id) {
             draft.records.push(owner_record(None));
             draft.records.push(released_record(Some(topic.id)));
+            has_released_registry = true;
         }
     }
 
     if rebootstraps {
         draft.records.push(rebootstrap_record(Some(draft.state.wall_ms + REBOOTSTRAP_MS)));
     }
-    draft.set_link(Link { phase: Phase::Demoted, ..link });
+    draft.set_link(Link { phase: Phase::Demoted, has_released_registry, ..link });
     Ok(())
 }
 
@@ -91,6 +93,12 @@ pub(super) fn undo(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
         match linked.promotion {
             Some(_) => draft.set_topic(topic.id, LinkedTopic { state: TopicState::Promoted, ..linked }),
             None => draft.records.push(topic_record(topic.id, None)),
+        }
+
+        // Nobody has written to the topic meanwhile, so the registry need not check it as for a claim.
+        if link.has_released_registry && draft.image().operations.registry_released() == Some(topic.id) {
+            draft.records.push(owner_record(Some(topic.id)));
+            draft.records.push(released_record(None));
         }
     }
 

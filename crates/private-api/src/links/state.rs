@@ -104,6 +104,8 @@ pub struct Link {
     pub local_producer_ids_end: i64,
     /// Identifies the offsets that the last drill has saved.
     pub drill_id: i64,
+    /// Whether the last demotion has taken the schema registry's topic from it.
+    pub has_released_registry: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]

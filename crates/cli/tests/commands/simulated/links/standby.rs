@@ -154,7 +154,7 @@ fn a_demoted_source_refuses_clients_until_the_demotion_is_undone() {
         assert_ne!(east.run("group seek readers --to end --timeout 2s").await.code, 0);
         east.expect("link delete dr --delete-mirrors", 1, "this cluster is demoted").await;
 
-        east.expect("link demote dr --undo", 0, "until `ottla schema claim`").await;
+        east.ok("link demote dr --undo").await;
         east.write("orders", 0, "d").await;
         east.ok("group seek readers --to end").await;
         assert_mirrored(&east, &west, "orders").await;
