@@ -289,7 +289,11 @@ impl RunningStatus for BrokerStatus {
         notices.extend(Code::ScrubberBehind.notices(directories.online().filter_map(LogDir::scrubber_notice)));
 
         let mut of_partitions: Vec<String> = strays.into_iter().collect();
-        of_partitions.extend(directories.online().filter_map(storage::set_aside_backups::notice));
+        of_partitions.extend(
+            directories
+                .online()
+                .filter_map(|it| replication::log_dirs_tagged_field::set_aside_notice(&source.broker.replicas, it)),
+        );
         of_partitions.extend(match source.broker.replicas.leaderless_count() {
             0 => None,
             count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),

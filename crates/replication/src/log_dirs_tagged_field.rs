@@ -21,7 +21,15 @@ pub fn write(replicas: &Replicas, directory: &LogDir, version: i16) -> Vec<Tagge
             first.directory().file_name().unwrap_or_default().display()
         )
     });
-    let notices = storage::set_aside_backups::notice(directory).into_iter().chain(strays);
+    let notices = set_aside_notice(replicas, directory).into_iter().chain(strays);
     let notice = notices.reduce(|one, other| format!("{one}; {other}")).filter(|_| version >= VERSION_MIN);
     notice.map(|notice| TaggedField { tag: LOG_DIR_NOTICE, value: notice.into() }).into_iter().collect()
+}
+
+/// Returns the health check's warning about the records that are set aside in this directory, if there are any.
+pub fn set_aside_notice(replicas: &Replicas, directory: &LogDir) -> Option<String> {
+    const OF_LINKS: &str = ". Of a topic of a cluster link produce only what the active cluster lacks, and only there, \
+                            since a mirror copies its source's records again by itself";
+    let notice = storage::set_aside_backups::notice(directory)?;
+    Some(if replicas.image().operations.has_links() { notice + OF_LINKS } else { notice })
 }
