@@ -208,7 +208,7 @@ impl Selection {
         !id.starts_with(RESERVED_PREFIX) && self.matches(id)
     }
 
-    fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches_whole(name));
         any(&self.included) && !any(&self.excluded)
     }
