@@ -73,6 +73,7 @@ impl Check {
         let reading = self.source.read(&source, &query).await?;
         self.check_internal_topics();
         self.check_names(&reading);
+        self.check_underscores(settings, &reading).await?;
         self.check_configs(&source, &reading).await?;
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
@@ -162,6 +163,20 @@ impl Check {
             let text = format!("A link can have {PARTITIONS_MAX} partitions and {GROUPS_MAX} groups. Exclude some.");
             self.note(Severity::Error, text);
         }
+    }
+
+    /// The link takes every name that begins with two underscores for an internal topic's, but a user may have chosen it.
+    async fn check_underscores(&mut self, settings: &LinkSettings, reading: &SourceReading) -> Result<(), String> {
+        let (_, cluster) = self.source.metadata(Topics::All, Some(&reading.cluster_id)).await?;
+        let selection = Selection::of(&settings.topics);
+        let names = cluster.topics.iter().filter(|topic| !topic.is_internal).map(|topic| &topic.name);
+
+        let left_out = some_of(names.filter(|name| !selection.has_topic(name) && selection.matches(name)));
+        if !left_out.is_empty() {
+            let reason = "names that begin with two underscores are taken for internal topics";
+            self.note(Severity::Warning, format!("The link will not mirror {left_out}: {reason}."));
+        }
+        Ok(())
     }
 
     async fn check_configs(&mut self, source: &SourceCluster, reading: &SourceReading) -> Result<(), String> {
