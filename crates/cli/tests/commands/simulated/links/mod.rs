@@ -3,6 +3,7 @@ mod bad_input;
 mod compacted_sources;
 mod lost_tails;
 mod migration;
+mod other_features;
 mod sites;
 mod stale_replicas;
 mod standby;

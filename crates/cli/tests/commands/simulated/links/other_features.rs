@@ -1,0 +1,241 @@
+//! Tests what links mean for other features: tables, transactions, the schema registry, health and misrouted clients.
+use std::time::Duration;
+
+use protocol::ErrorCode;
+use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::api_versions_request::ApiVersionsRequest;
+use protocol::end_txn_request::EndTxnRequest;
+use protocol::find_coordinator_request::FindCoordinatorRequest;
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use protocol::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use serde_json::json;
+
+use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use crate::simulated::cluster::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Makes `east`, which has the bucket, a standby of `west`, with a table that has the records `a b c`.
+async fn mirror_into_table(east: &Cluster, west: &Cluster) {
+    west.ok("topic create orders -p 1").await;
+    west.write("orders", 0, "a b c").await;
+    east.create_link().await;
+    east.ok("config set topic orders ottla.table=raw").await;
+    assert_eq!(flushed_rows(east).await, 3);
+    expect_set_aside();
+}
+
+async fn flushed_rows(cluster: &Cluster) -> i64 {
+    cluster.ok("table flush orders").await;
+    let table = cluster.json("table describe orders").await;
+    table["contents"]["rows"].to_string().trim_matches('"').parse().unwrap_or_else(|_| panic!("{table}"))
+}
+
+#[test]
+fn a_table_keeps_its_position_in_a_mirror_that_is_copied_again() {
+    with_tiered_sites(async |east, west, _| {
+        mirror_into_table(&east, &west).await;
+        for rows in [4, 5] {
+            east.ok("link repair dr orders --copy-again").await;
+            west.write("orders", 0, "d").await;
+            east.catch_up().await;
+            assert_eq!(flushed_rows(&east).await, rows);
+        }
+    });
+}
+
+#[test]
+fn a_table_gets_only_the_records_that_replace_a_lost_tail_although_the_reversal_empties_the_log() {
+    for (tail, rows) in [("m=lost", 7), ("m=lost n=lost o=lost", 9)] {
+        with_tiered_sites(async move |east, west, _| {
+            let configs = "cleanup.policy=compact segment.ms=1000 min.cleanable.dirty.ratio=0 ottla.table=raw";
+            east.ok(&format!("topic create orders -p 1 --set {}", configs.replace(' ', " --set "))).await;
+            east.write("orders", 0, "k=a l=b").await;
+            west.create_link().await;
+
+            // Compaction uses the lost tail, so the log cannot be truncated.
+            disconnect(&east, &west);
+            east.write("orders", 0, "k=lost").await;
+            east.sleep(2).await;
+            east.write("orders", 0, tail).await;
+            assert_eq!(flushed_rows(&east).await, rows - 3);
+            east.until("east is compacted", async || !east.records("orders").await.contains("0@0:")).await;
+            west.ok("link failover dr").await;
+            west.write("orders", 0, "p=c q=d r=e").await;
+            east.world.heal();
+
+            expect_set_aside();
+            east.ok("link reverse dr").await;
+            assert_mirrored(&west, &east, "orders").await;
+            assert_eq!(flushed_rows(&east).await, rows);
+        });
+    }
+}
+
+#[test]
+fn a_table_stops_if_the_new_copy_of_its_mirror_has_other_records() {
+    for records in ["x y", "w x y z"] {
+        with_tiered_sites(async move |east, west, _| {
+            sim_cluster::expect_errors(&["a table has stopped"]);
+            mirror_into_table(&east, &west).await;
+            west.ok("topic delete orders").await;
+            west.ok("topic create orders -p 1").await;
+            west.write("orders", 0, records).await;
+            east.until_finding("mirror-stopped", &["orders"]).await;
+
+            east.ok("link repair dr orders").await;
+            east.until_finding("table-stopped", &["may already have", "ottla table reset orders --continue"]).await;
+            east.ok("table reset orders --continue").await;
+            assert_eq!(flushed_rows(&east).await, 3 + records.split(' ').count() as i64);
+        });
+    }
+}
+
+#[test]
+fn a_flush_during_a_drill_is_refused_unless_the_table_has_all_records() {
+    with_tiered_sites(async |east, west, _| {
+        mirror_into_table(&east, &west).await;
+        east.ok("link drill start dr").await;
+        east.ok("table flush orders").await;
+
+        east.write("orders", 0, "drill").await;
+        let began_at = east.env.clock.now();
+        east.expect("table flush orders", 1, "ottla link drill stop dr").await;
+        assert!(east.env.clock.now().since(began_at).as_secs() < 10);
+    });
+}
+
+/// Begins a transaction with an offset of this group and no record. Returns its coordinator, and the request that commits it.
+async fn send_offset(cluster: &Cluster, group: &str) -> (client::Connection, EndTxnRequest) {
+    let (session, transactional_id) = (cluster.session(), format!("processor of {group}"));
+    let find = FindCoordinatorRequest { key: transactional_id.clone(), key_type: 1, ..Default::default() };
+    let id = session.client().any().await.unwrap().call_within(&find, 0..=3, TIMEOUT).await.unwrap().node_id;
+    session.metadata(client::Topics::None).await.unwrap();
+    let coordinator = session.client().broker(id, client::Purpose::General).await.unwrap();
+
+    let init = InitProducerIdRequest {
+        transactional_id: Some(transactional_id.clone()),
+        transaction_timeout_ms: 900_000,
+        ..Default::default()
+    };
+    let producer = coordinator.call_within(&init, 0..=4, TIMEOUT).await.unwrap();
+    let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+    let add = AddOffsetsToTxnRequest {
+        transactional_id: transactional_id.clone(),
+        producer_id,
+        producer_epoch,
+        group_id: group.to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(coordinator.call_within(&add, 0..=3, TIMEOUT).await.unwrap().error_code, 0);
+
+    let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 2, ..Default::default() }];
+    let commit = TxnOffsetCommitRequest {
+        transactional_id: transactional_id.clone(),
+        producer_id,
+        producer_epoch,
+        group_id: group.to_owned(),
+        topics: vec![TxnOffsetCommitRequestTopic { name: "orders".to_owned(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let of_group = session.client().coordinator(group).await.unwrap().unwrap();
+    assert_eq!(of_group.call_within(&commit, 0..=3, TIMEOUT).await.unwrap().topics[0].partitions[0].error_code, 0);
+
+    let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true, ..Default::default() };
+    (coordinator, end)
+}
+
+async fn commit(transaction: &(client::Connection, EndTxnRequest)) -> i16 {
+    let (coordinator, request) = transaction;
+    coordinator.call_within(request, 0..=3, TIMEOUT).await.unwrap().error_code
+}
+
+/// Gives `east` a topic, the group `readers`, and the topics of its coordinators.
+async fn set_up_groups(east: &Cluster) {
+    east.ok("topic create orders -p 1").await;
+    east.begin_transaction("orders", "a b").await.commit_transaction().await.unwrap();
+    east.ok("group seek readers --to 1 --topic orders").await;
+}
+
+#[test]
+fn a_demotion_aborts_a_transaction_that_has_only_offsets_if_it_holds_their_group() {
+    with_sites(3, &[], async |east, _| {
+        set_up_groups(&east).await;
+        let (held, local) = (send_offset(&east, "readers").await, send_offset(&east, "locals").await);
+
+        east.ok("link demote dr --topics .* --groups readers").await;
+        east.sleep(5).await;
+        assert_eq!((commit(&held).await, commit(&local).await), (ErrorCode::ProducerFenced.code(), 0));
+        assert_eq!(east.offsets("readers").await, json!([1]));
+    });
+}
+
+#[test]
+fn a_reversal_does_not_wait_for_the_timeout_of_a_transaction_that_has_only_offsets() {
+    with_sites(3, &[], async |east, west| {
+        set_up_groups(&east).await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        send_offset(&east, "readers").await;
+        east.write("orders", 0, "lost").await;
+
+        expect_set_aside();
+        east.ok("link reverse dr").await;
+        assert_mirrored(&west, &east, "orders").await;
+    });
+}
+
+#[test]
+fn a_broker_closes_the_connection_of_a_client_that_means_another_cluster() {
+    with_sites(1, &[], async |east, _| {
+        let connection = east.session().client().any().await.unwrap();
+        let request = ApiVersionsRequest {
+            client_software_name: "test".to_owned(),
+            client_software_version: "1".to_owned(),
+            cluster_id: Some("another".to_owned()),
+            node_id: 1,
+            ..Default::default()
+        };
+        assert_eq!(connection.call(&request).await.unwrap().error_code, ErrorCode::RebootstrapRequired.code());
+        assert!(connection.call(&request).await.is_err());
+    });
+}
+
+#[test]
+fn the_undo_of_a_demotion_gives_the_registry_its_topic_back_only_if_the_demotion_has_taken_it() {
+    with_sites(1, &[], async |east, _| {
+        assert_eq!(east.register("Letter").await, 1);
+        east.ok("link demote dr --topics .*").await;
+        east.ok("link demote dr").await;
+        assert!(!east.expect("link demote dr --undo", 0, "").await.out.contains("schema claim"));
+        assert_eq!(east.register("Parcel").await, 2);
+
+        east.ok("schema release --yes").await;
+        east.ok("link demote dr --topics .*").await;
+        east.expect("link demote dr --undo", 0, "until `ottla schema claim`").await;
+    });
+}
+
+#[test]
+fn health_does_not_advise_to_produce_what_a_repair_copies_again() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a").await;
+        west.create_link().await;
+
+        west.ok("link repair dr orders --copy-again").await;
+        west.until_finding("records-set-aside", &["only what the active cluster lacks"]).await;
+    });
+}
+
+#[test]
+fn a_check_names_the_selected_topics_that_are_left_out_for_their_underscores() {
+    with_sites(1, &[], async |east, west| {
+        set_up_groups(&east).await;
+        east.ok("topic create __audit -p 1").await;
+        east.ok("topic create __scratch -p 1").await;
+        west.expect("link check dr --exclude-topics __scratch", 0, "will not mirror __audit: ").await;
+    });
+}
