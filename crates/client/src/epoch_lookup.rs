@@ -37,7 +37,7 @@ pub fn results(response: OffsetForLeaderEpochResponse) -> BTreeMap<TopicPartitio
     found
 }
 
-/// Returns the end offset of each partition's epoch, or -1 if its leader knows none so high. Retries while leaders change.
+/// Returns the end offset of each partition's epoch, or -1 if its leader lacks that epoch. Retries while leaders change.
 pub(crate) async fn ends(
     session: &Session,
     epochs: &BTreeMap<TopicPartition, i32>,
@@ -49,7 +49,10 @@ pub(crate) async fn ends(
         for (leader, wanted) in session.client.cluster().by_leader(missing) {
             let request = request(wanted, |partition| (-1, epochs[partition]));
             let found = session.call_broker(leader, &request, VERSIONS).await.map(results).unwrap_or_default();
-            ends.extend(found.into_iter().filter(|(_, it)| it.error_code == 0).map(|(id, it)| (id, it.end_offset)));
+            for (partition, result) in found.into_iter().filter(|(_, result)| result.error_code == 0) {
+                let is_known = epochs.get(&partition) == Some(&result.leader_epoch);
+                ends.insert(partition, if is_known { result.end_offset } else { -1 });
+            }
         }
 
         let Some(missing) = epochs.keys().find(|partition| !ends.contains_key(*partition)) else { return Ok(ends) };

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use private_api::links::{
-    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, TopicState, Truncation,
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, TopicState,
+    Truncation,
 };
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
@@ -86,9 +87,9 @@ impl OperationState {
         self.of_partition(DIVERGENCES, id)
     }
 
-    /// The leader epoch of the topic's last reversal that has truncated a partition.
-    pub fn link_reversal_epoch(&self, topic: TopicId) -> Option<i32> {
-        self.of_topic::<Divergence>(DIVERGENCES, topic).into_values().next().map(|divergence| divergence.epoch)
+    /// The divergences of a topic differ only in their offsets.
+    pub fn any_link_divergence(&self, topic: TopicId) -> Option<Divergence> {
+        self.of_topic(DIVERGENCES, topic).into_values().next()
     }
 
     /// The source's leader epoch of the last batch of a compacted mirror. It is stored about a second after the batch.

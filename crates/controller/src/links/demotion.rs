@@ -162,10 +162,12 @@ fn begin_reversal_epoch(
         draft.set_leader_epoch(topic.id, index, (**partition).clone(), LeaderEpoch(epoch));
     }
 
-    if let Some(earlier) = draft.image().operations.link_reversal_epoch(topic.id) {
-        linked.lose_epochs(0..earlier, draft.state.wall_ms, LOST_EPOCHS_MS);
+    if let Some(earlier) = draft.image().operations.any_link_divergence(topic.id) {
+        let end = earlier.epoch.min(earlier.promotion_epoch.unwrap_or(i32::MAX));
+        linked.lose_epochs(0..end, draft.state.wall_ms, LOST_EPOCHS_MS);
     }
-    let divergences = promotion.offsets.iter().map(|(index, &offset)| (*index, Divergence { epoch, offset }));
+    let divergence_at = |offset| Divergence { epoch, offset, promotion_epoch: Some(promotion.epoch) };
+    let divergences = promotion.offsets.iter().map(|(index, offset)| (*index, divergence_at(*offset)));
     let mut records = draft.image().operations.forget_link_divergences(topic.id);
     records.extend(divergence_records(topic.id, &divergences.collect_map()));
     records.into_iter().for_each(|record| draft.records.push(record));

@@ -195,6 +195,17 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
         if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy(repair) && linked.state.is_fetched()) {
             return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
         }
+
+        // The leader epochs of another topic say nothing about the records that this one has lost.
+        if repair.source_id != linked.source_id {
+            linked.lost_epochs.clear();
+            draft
+                .image()
+                .operations
+                .forget_link_divergences(topic.id)
+                .into_iter()
+                .for_each(|it| draft.records.push(it));
+        }
         if repair.truncations.values().any(|it| matches!(it, Truncation::To(_))) {
             linked.lose_epochs(0..next_epoch(&topic), draft.state.wall_ms, REPAIRED_EPOCHS_MS);
         }

@@ -65,7 +65,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 is_limited: *is_limited,
                 has_skipped_start: false,
                 earlier_delete_retention: None,
-                is_verified: *is_new,
+                is_verified: false,
                 lost_epochs: Vec::new(),
                 promotion: None,
             };
@@ -202,6 +202,11 @@ fn reshape_topic(
     if raised != linked {
         // The state is unchanged, and so is its version.
         draft.records.push(metadata::links::topic_record(topic.id, Some(&raised)));
+    }
+
+    // Only compacted mirrors keep these current.
+    if shape.configs.get("cleanup.policy").is_some_and(|policy| !policy.contains("compact")) {
+        draft.image().operations.forget_link_source_epochs(topic.id).into_iter().for_each(|it| draft.records.push(it));
     }
 
     let missing = shape.partitions.saturating_sub(topic.partitions.len() as i32);

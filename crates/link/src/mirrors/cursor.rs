@@ -44,7 +44,8 @@ pub(super) struct Cursor {
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
     empty_since: Option<Instant>,
-    /// The source's leader epoch of the mirror's last batch. A mirror has none after a repair or a reversal.
+    /// The source's leader epoch of the mirror's last batch. It is unknown after a repair or a reversal, and
+    /// for a product without leader epochs.
     source_epoch: Option<LeaderEpoch>,
 }
 
@@ -82,7 +83,7 @@ impl Cursor {
         let stored =
             || context.image().operations.link_source_epoch((mirror.rules.id, mirror.index())).map(LeaderEpoch);
         let fetched = mirror.progress.lock().source_epoch;
-        let source_epoch = fetched.or_else(stored);
+        let source_epoch = fetched.or_else(stored).filter(|epoch| !epoch.is_none());
         let (end, position) = (ends.log_end, Position::Following);
         let mut cursor = Cursor { mirror, end, position, source_end: None, empty_since: None, source_epoch };
 

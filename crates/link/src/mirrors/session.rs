@@ -129,6 +129,10 @@ impl Partitions {
             for (key, opened) in closed.into_iter().zip(opened) {
                 match opened {
                     Ok(cursor) => {
+                        // No request has removed it since its error, and the source would not repeat its last response.
+                        if self.changed.contains(key) {
+                            self.session.forget();
+                        }
                         self.unvalidated.extend(cursor.epoch_to_validate().map(|_| key.clone()));
                         self.entries.get_mut(key).expect("it was just opened").cursor = Some(cursor);
                     }

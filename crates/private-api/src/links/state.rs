@@ -147,7 +147,7 @@ pub struct LinkedTopic {
     /// A mirror that had not caught up before the last raise of `delete.retention.ms` is judged by the earlier value too.
     #[serde(default)]
     pub earlier_delete_retention: Option<EarlierValue>,
-    /// Whether `verify --deep` has found no difference since the copy, or the source had no old records to copy.
+    /// Whether `verify --deep` has found no difference since the copy.
     #[serde(default)]
     pub is_verified: bool,
     /// The oldest is first.
@@ -224,6 +224,9 @@ pub struct Divergence {
     pub epoch: i32,
     /// The other cluster's promotion offset.
     pub offset: i64,
+    /// The other cluster's promotion epoch. It is the lower one if a restore or a quorum recovery has raised the epochs here.
+    #[serde(default)]
+    pub promotion_epoch: Option<i32>,
 }
 
 /// Leader epochs in which clients may have read records that are gone. They go back to where the next epoch begins here.
@@ -289,6 +292,16 @@ impl LinkedTopic {
     pub fn epoch_after_loss(&self, epoch: i32, now_ms: i64) -> Option<i32> {
         let lost = self.lost_epochs.iter().filter(|lost| lost.until_ms > now_ms && lost.epochs.contains(&epoch));
         lost.map(|lost| lost.epochs.end).min()
+    }
+}
+
+impl Divergence {
+    /// Whether a client of this leader epoch may have read the lost tail.
+    pub fn concerns(&self, epoch: i32) -> bool {
+        let is_of_other_side = self
+            .promotion_epoch
+            .is_some_and(|first| (first..first.saturating_add(REVERSAL_EPOCH_GAP)).contains(&epoch));
+        (0..self.epoch).contains(&epoch) && !is_of_other_side
     }
 }
 

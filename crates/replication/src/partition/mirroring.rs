@@ -1,13 +1,11 @@
 //! A partition of a cluster link: who may append to it, the append of the source's batches, and the truncation that the
 //! controller orders. The crate `link` fetches the batches, and decides when.
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
 
 use bytes::Bytes;
 use planted_bugs::planted;
-use private_api::links::{
-    Divergence, LinkedTopic, PastTruncation, REVERSAL_EPOCH_GAP, TopicState, Truncation, TruncationPurpose,
-};
+use private_api::links::{LinkedTopic, PastTruncation, REVERSAL_EPOCH_GAP, TopicState, Truncation, TruncationPurpose};
 use record::{BatchClass, Batches, LeaderEpoch, Offset, ProducerId, ReadCommittedFilter, Timestamp};
 use storage::batch_validation::Validated;
 use storage::{AppendedBatch, LinkRules, Log, PromotionRules, TieredState, TruncateError};
@@ -36,9 +34,6 @@ pub enum LinkRole {
 pub(super) struct LinkState {
     role: AtomicU8,
     promotion_epoch: AtomicI32,
-    /// The [`Divergence`] of the last reversal. Without one the epoch is 0.
-    reversal_epoch: AtomicI32,
-    diverging_offset: AtomicI64,
     /// The last leader epoch in which this replica has found no mirrored transaction open.
     aborted_in_epoch: AtomicI32,
     /// The last leader epoch for which this replica has applied an ordered truncation.
@@ -108,17 +103,14 @@ impl Partition {
         LinkRole::ALL[usize::from(self.link.role.load(Ordering::Acquire))]
     }
 
-    pub(crate) fn set_link(&self, linked: Option<&LinkedTopic>, divergence: Option<Divergence>) {
+    pub(crate) fn set_link(&self, linked: Option<&LinkedTopic>) {
         let role = linked.map_or(LinkRole::Unlinked, |linked| LinkRole::of(&linked.state));
         if role == LinkRole::Unlinked && self.link_role() == role {
             return;
         }
 
         let epoch = linked.and_then(|linked| linked.promotion).map_or(0, |promotion| promotion.epoch);
-        let divergence = divergence.unwrap_or_default();
         let locked = self.role.lock();
-        self.link.diverging_offset.store(divergence.offset, Ordering::Relaxed);
-        self.link.reversal_epoch.store(divergence.epoch, Ordering::Relaxed);
         self.link.promotion_epoch.store(epoch, Ordering::Relaxed);
         self.link.role.store(role as u8, Ordering::Release);
         drop(locked);
@@ -273,16 +265,12 @@ impl Partition {
             return None;
         }
 
-        let end = match self.link.promotion_epoch.load(Ordering::Relaxed) - epoch.0 {
-            _ if role.is_mirror() => NEVER,
-            ..=0 => return None,
-            1..=REVERSAL_EPOCH_GAP => NEVER,
-            _ => self.log().promotion_offset().unwrap_or(NEVER),
-        };
-
-        let is_before_reversal = epoch.0 < self.link.reversal_epoch.load(Ordering::Relaxed);
-        let diverging_offset = Offset(self.link.diverging_offset.load(Ordering::Relaxed));
-        Some(if is_before_reversal { end.min(diverging_offset) } else { end })
+        match self.link.promotion_epoch.load(Ordering::Relaxed) - epoch.0 {
+            _ if role.is_mirror() => Some(NEVER),
+            ..=0 => None,
+            1..=REVERSAL_EPOCH_GAP => Some(NEVER),
+            _ => Some(self.log().promotion_offset().unwrap_or(NEVER)),
+        }
     }
 
     /// Whether an error may name the leader to a client that knows this epoch (KIP-951). A client that comes from a link's

@@ -198,8 +198,7 @@ impl Replicas {
         let now = self.env.clock.now();
         self.load_reporter.track(&partition, wanted, self.node_id, now);
         let linked = image.operations.linked_topic(topic.id);
-        let divergence = linked.as_ref().and_then(|_| image.operations.link_divergence((topic.id, index)));
-        partition.set_link(linked.as_ref(), divergence);
+        partition.set_link(linked.as_ref());
 
         // A leader that has yet to truncate its log for a link follows nobody.
         let is_stale = linked.is_some() && partition.log().missed_truncation().is_some();

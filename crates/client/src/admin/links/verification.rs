@@ -212,7 +212,10 @@ impl Verification {
             compacted_count += compacted;
 
             if let Some(offset) = different_at {
-                self.differences.push(format!("{name} has another batch than its source at offset {offset}."));
+                let (link, topic) = (&target.topic.linked.link, &target.topic.name);
+                let remedy = format!(" If the source is right, run `ottla link repair {link} {topic} --copy-again`.");
+                let remedy = if target.topic.linked.state.is_fetched() { &remedy } else { "" };
+                self.differences.push(format!("{name} has another batch than its source at offset {offset}.{remedy}"));
                 return Ok(None);
             }
             if let Some(Range { start, end }) = unread {

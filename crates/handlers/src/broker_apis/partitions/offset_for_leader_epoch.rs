@@ -8,6 +8,7 @@ use protocol::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use record::{LeaderEpoch, Offset};
+use replication::Partition;
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: OffsetForLeaderEpochRequestView<'_> = call.request()?;
@@ -41,9 +42,20 @@ fn find(
     let epoch = LeaderEpoch(asked.leader_epoch);
     let found = partition.end_offset_for_client_epoch(current, epoch).map_err(|error| error_codes::of_read(&error))?;
 
-    // A cluster link may have replaced records that the client has read.
-    let linked = call.broker.image().operations.linked_topic(partition.topic_id());
-    let after_loss = linked.and_then(|linked| linked.epoch_after_loss(epoch.0, call.broker.env.clock.wall_ms()));
+    let lost_from = first_lost_offset(call, &partition, epoch);
+    Ok(found.map(|(epoch, end)| (epoch, lost_from.map_or(end, |lost_from| lost_from.min(end)))))
+}
+
+/// The offset from which a cluster link has replaced records that a client of this epoch may have read.
+fn first_lost_offset(call: &Call, partition: &Partition, epoch: LeaderEpoch) -> Option<Offset> {
+    // This image is at least as new as the partition's leader epoch.
+    let image = call.broker.replicas.image();
+    let linked = image.operations.linked_topic(partition.topic_id())?;
+
+    let divergence = image.operations.link_divergence((partition.topic_id(), partition.name().partition));
+    let diverging = divergence.filter(|it| it.concerns(epoch.0)).map(|it| Offset(it.offset));
+
+    let after_loss = linked.epoch_after_loss(epoch.0, call.broker.env.clock.wall_ms());
     let kept = after_loss.and_then(|next| partition.log().end_offset_for_epoch(LeaderEpoch(next - 1)));
-    Ok(found.map(|(epoch, end)| (epoch, kept.map_or(end, |(_, kept_end)| end.min(kept_end)))))
+    diverging.into_iter().chain(kept.map(|(_, end)| end)).min()
 }

@@ -1,4 +1,5 @@
 //! Tests that the records which a link has truncated never return, and that no reader skips those which take their offsets.
+use private_api::links::Divergence;
 use protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -181,6 +182,29 @@ fn a_consumer_goes_back_only_if_it_may_have_read_the_lost_tail() {
         for cluster in [&east, &west] {
             assert_eq!(epochs(cluster, old_epoch).await.1, 2);
         }
+    });
+}
+
+#[test]
+fn a_failback_sends_no_consumer_back_whose_epoch_is_lower_only_because_of_a_restore_or_a_new_topic() {
+    let restored = Divergence { epoch: 1 << 20, offset: 2, promotion_epoch: Some(65_536) };
+    let concerned = [0, 65_535, 65_536, 65_600, (1 << 20) - 1, 1 << 20].map(|epoch| restored.concerns(epoch));
+    assert_eq!(concerned, [true, true, false, false, true, false]);
+
+    with_sites(1, &[], async |east, west| {
+        lose_tail(&east, &west, "").await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+
+        west.ok("topic delete orders").await;
+        west.ok("topic create orders -p 1").await;
+        west.write("orders", 0, "c d e f").await;
+        east.until_finding("mirror-stopped", &["orders"]).await;
+        east.ok("link repair dr orders").await;
+        east.sleep(601).await;
+
+        east.ok(&format!("link switchover dr --source-bootstrap-server {}", west.address())).await;
+        assert_eq!(epochs(&east, 0).await.1, 4);
     });
 }
 
