@@ -13,7 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from limits_loads import at_least, at_most
+from limits_loads import BATCH_BYTES, MIB, at_least, at_most
 from link_cpu import cpu
 from link_distance import first_copy, lag
 from link_sites import LINK, Run, Site, listed, running_pair, seconds_since
@@ -26,6 +26,8 @@ TOPIC = "records"
 # Writes to all partitions would take the cores from the switchover.
 PROBED_PARTITIONS = 50
 PROBE_SECONDS = 0.05
+# The headers of records and batches add at most this factor to the values.
+RECORD_OVERHEAD = 1.02
 
 
 def transactions(run: Run) -> None:
@@ -98,6 +100,24 @@ def switchover(run: Run) -> None:
         row("The same in a promotion, s", seconds_since(began), at_most(5), f"the command took {command_seconds:.2f}")
 
 
+def reversal(run: Run) -> None:
+    """The former source has a lost tail. It should fetch only what the promoted cluster has taken since the failover."""
+    count, shared_mib, new_mib = 12, run.size(256, 2), run.size(32, 1)
+    with running_pair(run, is_source_a_cluster=True) as (former, promoted):
+        former.create_topic(TOPIC, count)
+        former.write(TOPIC, shared_mib)
+        promoted.create_link(TOPIC)
+        promoted.wait_for_recovery_point()
+        promoted.ottla("link", "failover", LINK, "--yes")
+
+        former.write(TOPIC, new_mib)
+        promoted.write(TOPIC, new_mib)
+        former.ottla("link", "reverse", LINK, "--yes")
+        former.wait_for_recovery_point()
+        row(f"Fetched by a reversal for {new_mib} MiB of new values after {shared_mib} MiB of shared ones, MiB",
+            promoted.fetched_bytes(TOPIC) / MIB, at_most(round(new_mib * RECORD_OVERHEAD + count * BATCH_BYTES / MIB, 1)))
+
+
 def written_bytes(site: Site) -> int:
     """The bytes that the brokers have caused to be written to the disk."""
     counters = (Path(f"/proc/{broker.process.pid}/io").read_text().split() for broker in site.nodes.brokers)
@@ -130,7 +150,8 @@ def many_partitions(run: Run) -> None:
         row("Their failover, until each has taken a record, s", seconds_since(began), at_most(10), f"the command took {command_seconds:.2f}")
 
 
-ROWS = {"cpu": cpu, "copy": first_copy, "lag": lag, "transactions": transactions, "switchover": switchover, "partitions": many_partitions}
+ROWS = {"cpu": cpu, "copy": first_copy, "lag": lag, "transactions": transactions, "switchover": switchover, "reversal": reversal,
+        "partitions": many_partitions}
 
 
 def main() -> None:

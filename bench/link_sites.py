@@ -21,11 +21,13 @@ from store_loads import wait_for
 
 # isort: split
 from harness.broker import Ottla
+from harness.canaries import metrics
 from harness.cluster import Cluster
 
 HOME = ROOT / "target/bench/link"
 LINK = "bench"
 LIST_OFFSETS = 2
+BYTES_OUT = "kafka_server_brokertopicmetrics_bytesout_total{"
 RECORDS_PER_MIB = MIB // RECORD_BYTES
 # A request may make fewer than 10,000 partitions.
 CREATED_PARTITIONS_MAX = 5000
@@ -130,6 +132,11 @@ class Site:
 
     def cpu_seconds(self) -> float:
         return float(sum(cpu_seconds(broker.process.pid) for broker in self.nodes.brokers))
+
+    def fetched_bytes(self, topic: str) -> float:
+        """The bytes of the topic's batches that consumers, and so links, have fetched."""
+        lines = (line for broker in self.nodes.brokers for line in metrics(broker).decode().splitlines())
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(BYTES_OUT) and f'topic="{topic}"' in line)
 
     def kill(self) -> None:
         for broker in self.nodes.brokers:
