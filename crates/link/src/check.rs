@@ -189,18 +189,16 @@ impl Check {
             );
         }
 
-        let is_compacted =
-            |configs: &catalog::Configs| configs.get("cleanup.policy").is_some_and(|it| it.contains("compact"));
-        if source.lacks_delete_horizons && configs.values().flatten().any(is_compacted) {
+        if source.lacks_delete_horizons
+            && configs.values().flatten().any(|it| catalog::tombstone_lifetime_ms(it).is_some())
+        {
             let text = "Kafka before 3.1 can remove old tombstones and abort markers during the first copy of a compacted \
                         topic. So `ottla link verify --deep` must pass before its promotion.";
             self.note(Severity::Info, text.to_owned());
         }
 
-        let forgets_soon = |configs: &catalog::Configs| {
-            let retention_ms = configs.get("delete.retention.ms").and_then(|ms| ms.parse::<i64>().ok());
-            is_compacted(configs) && retention_ms.is_some_and(|ms| ms < COMPACTED_LAG_MS_MIN)
-        };
+        let forgets_soon =
+            |configs| catalog::tombstone_lifetime_ms(configs).is_some_and(|ms| ms < COMPACTED_LAG_MS_MIN);
         let hasty = some_of(configs.iter().filter(|(_, it)| it.as_ref().is_ok_and(forgets_soon)).map(|(name, _)| name));
         if !hasty.is_empty() {
             let text = format!(

@@ -5,7 +5,7 @@ use broker_services::error_codes;
 use coordinator::group::{Caller, GroupRequest, VisibleTopics};
 use coordinator::transaction::{Partitions, Producer};
 use metadata::{GROUP_METADATA_TOPIC, Image};
-use private_api::links::{CommitLinkOffsets, GroupOffsets, ReadLinkOffsets};
+use private_api::links::{CommitLinkOffsets, GroupOffsets, GroupState, ReadLinkOffsets};
 use protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -52,10 +52,12 @@ async fn read_group(context: &Context, id: &str) -> Result<Option<GroupOffsets>,
 }
 
 pub(crate) async fn commit(context: &Context, query: CommitLinkOffsets) -> Result<(), String> {
-    let is_opened = |image: &Image, id: &str| image.operations.linked_group(id).is_some_and(|it| !it.state.is_held());
+    // A promoted group's coordinator decides whether a truncation allows the commit.
+    let is_in_drill =
+        |image: &Image, id: &str| image.operations.linked_group(id).is_some_and(|it| it.state == GroupState::Drill);
     let is_ready = |image: &Image| {
         let has_topics = |offsets: &GroupOffsets| offsets.keys().all(|name| image.topics.by_name(name).is_some());
-        query.groups.iter().all(|(id, offsets)| !is_opened(image, id) && has_topics(offsets))
+        query.groups.iter().all(|(id, offsets)| !is_in_drill(image, id) && has_topics(offsets))
     };
     if !context.until(is_ready, HOLD_WAIT).await {
         return Err("a group is not held, or a topic of its offsets is missing".to_owned());

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use private_api::links::{
-    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, TopicState,
-    Truncation,
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, RepairedEnd,
+    TopicState, Truncation,
 };
 use protocol::config_record::ConfigRecord;
 use record::TopicId;
@@ -24,6 +24,7 @@ const DELETED: &str = "link.deleted.";
 const TRUNCATIONS: &str = "link.truncations.";
 const TRUNCATED: &str = "link.truncated.";
 const DIVERGENCES: &str = "link.divergences.";
+const REPAIRED: &str = "link.repaired.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
@@ -85,6 +86,10 @@ impl OperationState {
 
     pub fn link_divergence(&self, id: PartitionId) -> Option<Divergence> {
         self.of_partition(DIVERGENCES, id)
+    }
+
+    pub fn link_repaired_end(&self, id: PartitionId) -> Option<RepairedEnd> {
+        self.of_partition(REPAIRED, id)
     }
 
     /// The divergences of a topic differ only in their offsets.
@@ -149,6 +154,11 @@ impl OperationState {
         self.deletions(&format!("{DIVERGENCES}{topic}."))
     }
 
+    /// Builds the records that replace all of a topic's repaired ends.
+    pub fn set_link_repaired_ends(&self, topic: TopicId, ends: &BTreeMap<i32, RepairedEnd>) -> Vec<ConfigRecord> {
+        [self.deletions(&format!("{REPAIRED}{topic}.")), records_by_run(REPAIRED, topic, ends)].concat()
+    }
+
     pub fn forget_link_source_epochs(&self, topic: TopicId) -> Vec<ConfigRecord> {
         self.deletions(&format!("{SOURCE_EPOCHS}{topic}."))
     }
@@ -181,10 +191,14 @@ impl Image {
 
     /// Whether the first copy of a mirror may have missed tombstones or abort markers, which only `verify --deep` finds.
     pub fn needs_verification(&self, link: &Link, topic: &str, linked: &LinkedTopic) -> bool {
-        let policy = || self.configs.value(&Resource::topic(topic), "cleanup.policy");
-        let is_in_doubt =
-            link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons) && !linked.is_verified;
-        is_in_doubt && linked.state == TopicState::Mirror && policy().is_some_and(|policy| policy.contains("compact"))
+        let is_old_source = link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
+        let is_in_doubt = is_old_source && !linked.is_verified || linked.has_mixed_replicas;
+        is_in_doubt && linked.state == TopicState::Mirror && self.is_compacted_mirror(topic)
+    }
+
+    /// A mirror has its source's effective policy as a config of its own.
+    pub fn is_compacted_mirror(&self, topic: &str) -> bool {
+        self.configs.value(&Resource::topic(topic), "cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     }
 }
 

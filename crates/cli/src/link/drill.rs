@@ -4,7 +4,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use client::Session;
 use client::admin::links;
-use private_api::links::{LinkChange, Phase};
+use private_api::links::{LinkChange, LinkStatus, Phase};
 
 use super::{ChangeDialog, LinkArgs, failover};
 use crate::command_error::Failure;
@@ -43,6 +43,8 @@ pub(super) async fn stop(session: &Session, dialog: &mut ChangeDialog<'_>) -> Re
     dialog.note("The records and offsets that clients have written in the drill are deleted, and not set aside.")?;
     if dialog.approve(&format!("stop the drill of the link {name}"), true).await? {
         stop_and_wait(session, session.timeout(), dialog).await?;
+        let is_clean = |status: &LinkStatus| !status.topics.iter().any(|it| it.linked.state.has_records_of_drill());
+        dialog.wait(session, "the removal of the drill's records", session.timeout(), is_clean).await?;
         dialog.console.say(&format!("the drill has stopped, and the link {name} mirrors again"));
     }
     Ok(())

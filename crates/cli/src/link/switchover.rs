@@ -134,13 +134,10 @@ fn check_mirrors(status: &LinkStatus) -> Result<(), Refusal> {
     let unready =
         status.topics.iter().filter(|it| !matches!(it.linked.state, TopicState::Mirror | TopicState::Promoted));
     let unready = some_names(unready.map(|topic| topic.name.as_str()));
-
-    // The coordinator begins each sentence about a topic, a group or ACLs that the link leaves out like this.
-    let unmirrored = status.problems.iter().filter(|it| it.starts_with(&format!("the link {name} does not ")));
-    let unmirrored = unmirrored.cloned().collect::<Vec<_>>().join("; ");
+    let obstacles = status.switchover_obstacles.join("; ");
 
     let reason = match () {
-        () if !unmirrored.is_empty() => format!("The switchover would leave something behind: {unmirrored}."),
+        () if !obstacles.is_empty() => format!("The switchover would leave something behind: {obstacles}."),
         () if status.link.is_paused => format!("The link is paused. Run `ottla link resume {name}` first."),
         () if !unready.is_empty() => {
             format!("These topics are no mirrors yet: {unready}. See `ottla link status {name}`.")

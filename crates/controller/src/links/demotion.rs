@@ -57,6 +57,7 @@ pub(super) fn demote(
             has_skipped_start: false,
             earlier_delete_retention: None,
             is_verified: false,
+            has_mixed_replicas: false,
             lost_epochs: earlier.as_ref().map(|linked| linked.lost_epochs.clone()).unwrap_or_default(),
             promotion: earlier.and_then(|linked| linked.promotion),
         };

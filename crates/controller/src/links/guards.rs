@@ -52,10 +52,16 @@ pub fn forget_topic(draft: &mut ImageDraft, id: TopicId) {
         if linked.state == TopicState::Promoted && image.operations.link(&linked.link).is_some() {
             draft.push(deleted_promoted_record(&topic.name, &linked));
         }
-        draft.image().operations.forget_link_truncations(id).into_iter().for_each(|record| draft.push(record));
-        draft.image().operations.forget_past_link_truncations(id).into_iter().for_each(|record| draft.push(record));
-        draft.image().operations.forget_link_divergences(id).into_iter().for_each(|record| draft.push(record));
-        draft.image().operations.forget_link_source_epochs(id).into_iter().for_each(|record| draft.push(record));
+
+        let operations = &draft.image().operations;
+        let records = [
+            operations.forget_link_truncations(id),
+            operations.forget_past_link_truncations(id),
+            operations.forget_link_divergences(id),
+            operations.forget_link_source_epochs(id),
+            operations.set_link_repaired_ends(id, &Default::default()),
+        ];
+        records.into_iter().flatten().for_each(|record| draft.push(record));
         draft.push(topic_record(id, None));
     }
 }

@@ -1,10 +1,11 @@
 //! Creates, alters, pauses, repairs and deletes a link.
+use env::collections::Collect;
 use metadata::links::{Selection, link_record, retention_start_record, topic_record};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
-    COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair,
-    TopicState, TopicVersion, Truncation, TruncationPurpose,
+    COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd, SourceCluster,
+    TopicRepair, TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -206,9 +207,6 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
                 .into_iter()
                 .for_each(|it| draft.records.push(it));
         }
-        if repair.truncations.values().any(|it| matches!(it, Truncation::To(_))) {
-            linked.lose_epochs(0..next_epoch(&topic), draft.state.wall_ms, REPAIRED_EPOCHS_MS);
-        }
         mirror_again(draft, &topic, linked, repair)?;
     }
     Ok(())
@@ -218,7 +216,10 @@ pub(super) fn note_verified(draft: &mut ChangeDraft<'_>, topics: &[TopicVersion]
     for wanted in topics {
         // The state is unchanged, and so is its version.
         let (topic, linked) = draft.topic(wanted)?;
-        draft.records.push(topic_record(topic.id, Some(&LinkedTopic { is_verified: true, ..linked })));
+        draft.records.push(topic_record(
+            topic.id,
+            Some(&LinkedTopic { is_verified: true, has_mixed_replicas: false, ..linked }),
+        ));
     }
     Ok(())
 }
@@ -241,9 +242,15 @@ pub(super) fn mirror_again(
         is_limited: repair.is_limited,
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !is_new_copy(repair),
         is_verified: false,
+        has_mixed_replicas: linked.has_mixed_replicas && !is_new_copy(repair),
         promotion: None,
         ..linked
     };
+
+    let until_ms = if repair.promotion.is_none() { draft.state.wall_ms + REPAIRED_EPOCHS_MS } else { 0 };
+    let end_at = |equal_end| RepairedEnd { equal_end, epoch: next_epoch(topic), until_ms };
+    let ends = repair.equal_ends.iter().map(|(index, equal_end)| (*index, end_at(*equal_end))).collect_map();
+    draft.image().operations.set_link_repaired_ends(topic.id, &ends).into_iter().for_each(|it| draft.records.push(it));
 
     // The command has compared what the partitions keep, and the source's epochs may be others from now on.
     draft.image().operations.forget_link_source_epochs(topic.id).into_iter().for_each(|it| draft.records.push(it));

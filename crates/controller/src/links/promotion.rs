@@ -104,7 +104,9 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
             if matches!(linked.state, TopicState::Truncating(TruncationPurpose::Repair)) {
                 draft.warnings.push(format!("The repair of {} has not ended, and is given up.", topic.name));
             }
-            if linked.state != TopicState::Promoted {
+            if linked.state.has_records_of_drill() {
+                draft.warnings.push(format!("The topic {} opens once it has removed the drill's records.", topic.name));
+            } else if linked.state != TopicState::Promoted {
                 open_topic(draft, &link, &topic, linked, TopicState::Promoted, true)?;
             }
         }
@@ -187,7 +189,10 @@ pub(super) fn end_truncation(
     past_truncations::remember(draft, &topic, purpose, ends);
 
     match (purpose, link.phase) {
-        (TruncationPurpose::Failover, _) => open_topic(draft, link, &topic, linked, TopicState::Promoted, true),
+        (TruncationPurpose::Failover, _)
+        | (TruncationPurpose::DrillStop, Phase::FailingOverToLatest | Phase::Promoted) => {
+            open_topic(draft, link, &topic, linked, TopicState::Promoted, true)
+        }
         (TruncationPurpose::DrillStart, Phase::StartingDrill) => {
             open_topic(draft, link, &topic, linked, TopicState::Drill, true)
         }
@@ -217,7 +222,13 @@ pub(super) fn end_phase(draft: &mut ChangeDraft<'_>, link: &Link) -> Result<(), 
         Phase::StoppingDrill => (Phase::Mirroring, TopicState::Mirror, None),
         _ => return Err(draft.wrong_phase(link, "end its operation")),
     };
-    let is_done = |linked: &LinkedTopic| linked.state == topic_state || linked.state == TopicState::Promoted;
+
+    // A partition that is offline cannot remove a drill's records, which must not keep all other topics closed.
+    let may_stay_behind = matches!(link.phase, Phase::StoppingDrill | Phase::FailingOverToLatest);
+    let is_done = |linked: &LinkedTopic| match &linked.state {
+        TopicState::Truncating(TruncationPurpose::DrillStop) => may_stay_behind,
+        state => *state == topic_state || *state == TopicState::Promoted,
+    };
     if let Some((topic, _)) = draft.topics().into_iter().find(|(_, linked)| !is_done(linked)) {
         return Err(format!("The topic {} is not ready.", topic.name));
     }

@@ -65,6 +65,7 @@ fn shape(partitions: i32, retention_ms: &str) -> TopicShape {
 
 fn new_mirror(name: &str, partitions: i32, source_id: Option<TopicId>) -> LinkUpdate {
     LinkUpdate::CreateTopic {
+        promotion_epoch: None,
         name: name.to_owned(),
         shape: shape(partitions, "1000"),
         source_id: source_id.map(|id| id.to_string()),
@@ -133,6 +134,7 @@ fn stop(world: &mut TestController, topic: &str) {
 fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
     let truncations = BTreeMap::from([(index, Truncation::To(5))]);
     TopicRepair {
+        equal_ends: Default::default(),
         topic: seen(world, topic),
         truncations,
         source_id: None,

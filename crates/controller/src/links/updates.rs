@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
     Acl, COPIED_CONFIGS, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX,
-    Phase, TopicShape, TopicState, TopicVersion,
+    Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -14,9 +14,9 @@ use protocol::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use record::TopicId;
+use record::{LeaderEpoch, TopicId};
 
-use super::change_draft::ChangeDraft;
+use super::change_draft::{ChangeDraft, highest_epoch};
 use super::promotion;
 use crate::configs::{self, RequestOrigin};
 use crate::mutation_quota::MutationQuota;
@@ -53,7 +53,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
         LinkUpdate::EndTruncation { topic, ends } => promotion::end_truncation(draft, link, topic, ends),
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),
-        LinkUpdate::CreateTopic { name, shape, source_id, replication_factor, is_limited, is_new } => {
+        LinkUpdate::CreateTopic { name, shape, source_id, replication_factor, is_limited, is_new, promotion_epoch } => {
             let linked = LinkedTopic {
                 link: draft.name.to_owned(),
                 state: if *is_new { TopicState::Mirror } else { TopicState::Copying },
@@ -66,10 +66,15 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 has_skipped_start: false,
                 earlier_delete_retention: None,
                 is_verified: false,
+                has_mixed_replicas: false,
                 lost_epochs: Vec::new(),
                 promotion: None,
             };
-            create_topic(draft, link, name, shape, *replication_factor, linked, room)
+            let id = create_topic(draft, link, name, shape, *replication_factor, linked, room)?;
+
+            // The source would take this mirror's consumers for readers of a lost tail, if their epochs began at 0.
+            raise_epochs(draft, id, 0, promotion_epoch.map_or(0, |epoch| epoch.saturating_sub(REVERSAL_EPOCH_GAP)));
+            Ok(())
         }
         LinkUpdate::ReshapeTopic { topic, shape } => reshape_topic(draft, topic, shape, room),
         LinkUpdate::NoteTopicsListed => {
@@ -86,6 +91,12 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             let (topic, linked) = fetched_topic(draft, topic)?;
             let since_ms = draft.state.wall_ms;
             draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, since_ms, ..linked });
+            Ok(())
+        }
+        LinkUpdate::NoteMixedReplicas(topic) => {
+            let (topic, linked) = fetched_topic(draft, topic)?;
+            let noted = LinkedTopic { has_mixed_replicas: true, ..linked };
+            draft.records.push(metadata::links::topic_record(topic.id, Some(&noted)));
             Ok(())
         }
         LinkUpdate::NoteSourceEpochs { topic, epochs } => {
@@ -136,7 +147,7 @@ fn create_topic(
     replication_factor: i16,
     linked: LinkedTopic,
     room: &mut usize,
-) -> Result<(), String> {
+) -> Result<TopicId, String> {
     let added = take_room(*room, shape.partitions)?;
 
     // Tiered storage is for topics that are not compacted, which a bucket backs up instead.
@@ -165,7 +176,15 @@ fn create_topic(
     records.into_iter().for_each(|record| draft.records.push(record));
     draft.set_topic(id, linked);
     *room -= added;
-    Ok(())
+    Ok(id)
+}
+
+/// Raises the leader epochs of the new partitions, which are those from `first_index` on.
+fn raise_epochs(draft: &mut ChangeDraft<'_>, id: TopicId, first_index: usize, epoch: i32) {
+    let topic = draft.image().topics.by_id(id).expect("the topic was just changed").clone();
+    for (index, partition) in topic.partitions.iter().skip(first_index).filter(|_| epoch > 0) {
+        draft.set_leader_epoch(id, index, (**partition).clone(), LeaderEpoch(epoch));
+    }
 }
 
 /// Brokers delete the logs of an id that was deleted, and the bucket may still have its records.
@@ -219,6 +238,7 @@ fn reshape_topic(
         let decision = topics::create_partitions(&state, &request, &MutationQuota::default());
         decision.response.results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
         draft.adopt(&decision.draft);
+        raise_epochs(draft, topic.id, topic.partitions.len(), highest_epoch(&topic));
         *room -= added;
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use planted_bugs::planted;
-use private_api::links::{GroupOffsets, GroupState, RESERVED_PREFIX, SourceGroup};
+use private_api::links::{GroupOffsets, GroupState, LinkedGroup, Phase, RESERVED_PREFIX, SourceGroup, TopicState};
 use protocol::ErrorCode;
+use protocol::txn_offset_commit_request::TxnOffsetCommitRequest;
 
 use super::{GroupRequest, Groups};
 
@@ -27,9 +28,9 @@ impl<T> Groups<T> {
                 if self.image.operations.is_reserved_by_link(&request.transactional_id) =>
             {
                 // A late commit of the link must not move a group that it has opened. It does lower local groups.
-                let is_opened =
-                    self.image.operations.linked_group(&request.group_id).is_some_and(|it| !it.state.is_held());
-                return is_opened.then_some(ErrorCode::CoordinatorNotAvailable);
+                let opened = self.image.operations.linked_group(&request.group_id).filter(|it| !it.state.is_held());
+                let is_late = opened.is_some_and(|group| !self.is_being_lowered(&group, request));
+                return is_late.then_some(ErrorCode::CoordinatorNotAvailable);
             }
             GroupRequest::DeleteGroups(groups) => {
                 return groups.iter().any(|group_id| self.is_held(group_id)).then_some(ErrorCode::NonEmptyGroup);
@@ -48,6 +49,19 @@ impl<T> Groups<T> {
         };
         planted!(ServeHeldGroups => return None);
         self.is_held(group_id).then_some(ErrorCode::CoordinatorNotAvailable)
+    }
+
+    /// Whether the link's commit for an opened group follows a truncation, and so has none of the source's offsets.
+    fn is_being_lowered(&self, group: &LinkedGroup, request: &TxnOffsetCommitRequest) -> bool {
+        let phase = self.image.operations.link(&group.link).map(|link| link.phase);
+        let is_truncating = |name: &str| {
+            self.image.linked_topic_by_name(name).is_some_and(|(_, it)| matches!(it.state, TopicState::Truncating(_)))
+        };
+
+        let follows_truncation =
+            matches!(phase, Some(Phase::FailingOver | Phase::FailingOverToLatest | Phase::StoppingDrill))
+                || request.topics.iter().all(|topic| is_truncating(&topic.name));
+        group.state == GroupState::Promoted && follows_truncation
     }
 
     /// Whether an unknown member may have come from the source of a link. GROUP_ID_NOT_FOUND would end its consumer.

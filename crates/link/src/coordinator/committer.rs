@@ -9,7 +9,7 @@ use env::collections::Collect;
 use metadata::Image;
 use planted_bugs::planted;
 use private_api::links::{
-    FetchState, GroupOffsets, GroupState, LinkUpdate, LinkedTopic, MirrorEnds, SourceGroup, SourcePartition,
+    FetchState, GroupOffsets, GroupState, LinkUpdate, LinkedTopic, MirrorEnds, Phase, SourceGroup, SourcePartition,
     StopReason, TopicState,
 };
 
@@ -80,7 +80,14 @@ impl Coordinator {
         let mut poll = POLL_MIN;
         loop {
             let image = self.context().image();
-            self.read_mirrors(&image, &self.topics(&image)).await;
+            let topics = self.topics(&image);
+            let reports = self.read_mirrors(&image, &topics).await;
+            if self.link.phase == Phase::Promoted
+                && let Err(reason) = Box::pin(self.open_late_topics(&image, &topics, &reports)).await
+            {
+                self.note_obstacle(reason);
+            }
+
             poll = (poll * 2).min(IDLE_POLL * 2);
             self.context().sleep(poll).await;
         }

@@ -9,12 +9,15 @@ use private_api::links::{
     FetchState, LinkUpdate, LinkedTopic, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 
+use super::local_groups::truncated_ends;
 use super::point::StoredPoint;
 use super::store::Store;
-use super::{Coordinator, RETRY_BACKOFF, Reports, version_of};
+use super::{Coordinator, LinkedTopics, RETRY_BACKOFF, Reports, version_of};
 
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(500);
+/// How long the end of a drill waits for all of its topics.
+const DRILL_STOP_WAIT: Duration = Duration::from_secs(15);
 
 impl Coordinator {
     pub(super) async fn finish_phase(&self) {
@@ -44,13 +47,39 @@ impl Coordinator {
             poll = (poll * 5 / 4).min(POLL_MAX);
         }
 
-        if self.link.phase == Phase::FailingOverToLatest {
+        if matches!(self.link.phase, Phase::FailingOver | Phase::FailingOverToLatest) {
             self.lower_groups_after_failover(store, &stored).await;
         }
         if self.link.phase == Phase::StoppingDrill && self.link.drill_id != 0 && stored.drill_id == self.link.drill_id {
             self.restore_groups(store).await?;
         }
         self.update(vec![LinkUpdate::EndPhase]).await
+    }
+
+    /// Whether the phase ends without the topics that have not removed a drill's records. They follow when they have.
+    fn leaves_drills_behind(&self) -> bool {
+        match self.link.phase {
+            Phase::StoppingDrill => self.context().now().since(self.started_at) >= DRILL_STOP_WAIT,
+            phase => phase == Phase::FailingOverToLatest,
+        }
+    }
+
+    /// Opens the topics that a failover has left behind, once they have removed a drill's records.
+    pub(super) async fn open_late_topics(
+        &self,
+        image: &Image,
+        topics: &LinkedTopics,
+        reports: &Reports,
+    ) -> Result<(), String> {
+        let late = topics
+            .iter()
+            .filter(|(_, (_, linked))| linked.state == TopicState::Truncating(TruncationPurpose::DrillStop));
+        let ready = late.filter(|(_, of_topic)| check_truncated(image, of_topic, reports).is_ok());
+        let updates: Vec<_> =
+            ready.map(|(name, (_, linked))| end_truncation(version_of(name, linked), reports)).collect();
+
+        self.lower_share_groups(&truncated_ends(&updates, reports)).await?;
+        self.update(updates).await
     }
 
     /// Takes each topic one step further. Fails with what the phase waits for.
@@ -67,6 +96,7 @@ impl Coordinator {
                 TopicState::Promoted | TopicState::Drill | TopicState::Demoted => continue,
                 TopicState::Truncating(_) => match check_truncated(&image, of_topic, &reports) {
                     Ok(()) => updates.push(end_truncation(version, &reports)),
+                    Err(_) if linked.state.has_records_of_drill() && self.leaves_drills_behind() => continue,
                     Err(reason) => obstacle = Some(reason),
                 },
                 _ if self.link.phase == Phase::StoppingDrill => continue,

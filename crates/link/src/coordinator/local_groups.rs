@@ -8,7 +8,8 @@ use broker_services::link_queries::Visibility;
 use env::collections::Collect;
 use metadata::SHARE_GROUP_STATE_TOPIC;
 use private_api::links::{
-    GroupOffsets, LinkUpdate, LowerShareStates, NamePatterns, TakeRecoveryPoint, TopicState, TruncationPurpose,
+    GroupOffsets, GroupState, LinkUpdate, LowerShareStates, NamePatterns, TakeRecoveryPoint, TopicState,
+    TruncationPurpose,
 };
 
 use super::point::StoredPoint;
@@ -37,7 +38,7 @@ impl Visibility for Everything {
 }
 
 impl Coordinator {
-    /// Loads the groups that the link holds, and the local ones with offsets in its topics. Returns their ids.
+    /// Loads the groups that the link holds, and the local and promoted ones with offsets in its topics. Returns their ids.
     async fn load_groups(&self, store: &mut Store) -> Result<BTreeSet<String>, String> {
         let groups = NamePatterns { included: vec![".*".to_owned()], excluded: vec![TABLE_GROUPS.to_owned()] };
         let query =
@@ -45,7 +46,8 @@ impl Coordinator {
         let reading = Box::pin(served_points::take(self.context(), query, &Everything)).await?;
 
         let image = self.context().image();
-        let is_local = |id: &String| image.operations.linked_group(id).is_none();
+        let is_local =
+            |id: &String| image.operations.linked_group(id).is_none_or(|it| it.state == GroupState::Promoted);
         let local = reading.groups.into_iter().filter(|(id, group)| is_local(id) && !group.offsets.is_empty());
         let held = image.operations.groups_of_link(self.name()).filter(|(_, group)| group.state.is_held());
         let ids = held.map(|(id, _)| id.to_owned()).chain(local.map(|(id, _)| id)).collect_set();
@@ -64,19 +66,24 @@ impl Coordinator {
         topics: &LinkedTopics,
         reports: &Reports,
     ) -> Result<(), String> {
-        let truncated = updates.iter().filter_map(|update| match update {
-            LinkUpdate::EndTruncation { topic, .. } => Some(&topic.name),
-            _ => None,
-        });
-        let mut ends = ends_of(truncated, reports);
+        let mut ends = truncated_ends(updates, reports);
         self.lower_share_groups(&ends).await?;
 
         ends.retain(|name, _| topics[name].1.state == TopicState::Truncating(TruncationPurpose::Repair));
+
+        // A position in records that return stays. At the log's start, retention could pass it before its group runs.
+        let image = self.context().image();
+        for (name, ends) in &mut ends {
+            for (index, end) in ends {
+                let repaired = image.operations.link_repaired_end((topics[name].0.id, *index));
+                *end = repaired.map_or(*end, |it| it.equal_end.max(*end));
+            }
+        }
         self.lower_groups(store, &ends).await
     }
 
-    /// `failover --latest` gives up a reversal or a repair that may have truncated its topics already. It must also work
-    /// while partitions are offline, so this waits only for a limited time.
+    /// A failover may open topics that a reversal or a repair has truncated, before their records have returned. It must
+    /// also work while partitions are offline, so this waits only for a limited time.
     pub(super) async fn lower_groups_after_failover(&self, store: &mut Store, stored: &StoredPoint) {
         let context = self.context();
         let deadline = context.now() + LOWERING_WAIT;
@@ -84,7 +91,9 @@ impl Coordinator {
             let image = context.image();
             let mut topics = self.topics(&image);
             topics.retain(|name, (_, linked)| {
-                linked.promotion.is_some_and(|it| it.is_failover) && stored.topic(name, linked).is_none()
+                linked.state == TopicState::Promoted
+                    && linked.promotion.is_some_and(|it| it.is_failover)
+                    && stored.topic(name, linked).is_none()
             });
             if topics.is_empty() {
                 return;
@@ -128,7 +137,7 @@ impl Coordinator {
         store.commit(wanted).await.map(drop)
     }
 
-    async fn lower_share_groups(&self, ends: &Ends) -> Result<(), String> {
+    pub(super) async fn lower_share_groups(&self, ends: &Ends) -> Result<(), String> {
         let (context, image) = (self.context(), self.context().image());
         let Some(states) = image.topics.by_name(SHARE_GROUP_STATE_TOPIC).filter(|_| !ends.is_empty()) else {
             return Ok(());
@@ -188,6 +197,15 @@ impl Coordinator {
         }
         store.commit(wanted).await.map(drop)
     }
+}
+
+/// The ends of the topics whose truncations these updates end.
+pub(super) fn truncated_ends(updates: &[LinkUpdate], reports: &Reports) -> Ends {
+    let truncated = updates.iter().filter_map(|update| match update {
+        LinkUpdate::EndTruncation { topic, .. } => Some(&topic.name),
+        _ => None,
+    });
+    ends_of(truncated, reports)
 }
 
 /// Where the mirrored records of these topics end, as far as their leaders have said.

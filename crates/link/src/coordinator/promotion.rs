@@ -6,7 +6,7 @@ use broker_services::channels::broker_channel::Purpose;
 use env::collections::Collect;
 use metadata::Topic;
 use private_api::links::{
-    FetchState, LinkChange, LinkedTopic, Phase, PlanPromotion, PromotionPlan, SkipMirrorGap, TopicState,
+    FetchState, LinkChange, LinkedTopic, Phase, PlanPromotion, PromotionPlan, SkipMirrorGap, SourceRole, TopicState,
 };
 
 use super::point::{CommittedPoint, partitions_of};
@@ -85,9 +85,11 @@ impl Coordinator {
 
         // Nobody would report afterwards what was left behind.
         if is_whole {
-            let mut unmirrored = self.state.lock().unmirrored.clone();
-            unmirrored.deleted_topics.clear();
-            plan.obstacles.extend(unmirrored.sentences(name));
+            let state = self.state.lock();
+            plan.obstacles.extend(state.unmirrored.omissions(name));
+
+            // The reversal of a switchover would set these records aside unasked.
+            plan.obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Demoted));
         }
         if is_whole && plan.obstacles.is_empty() {
             plan.obstacles
@@ -128,7 +130,7 @@ impl Coordinator {
         }
 
         let is_final = partitions_of(found).all(|(_, partition)| partition.is_final);
-        let is_demoted = found.role == private_api::links::SourceRole::Demoted;
+        let is_demoted = found.role == SourceRole::Demoted;
         if !is_final && (is_demoted || fresh.point.still_for[name] < STILL_FOR) {
             return Err(format!(
                 "The source has had records or markers for {name} within 3 s. Stop or move its producers."

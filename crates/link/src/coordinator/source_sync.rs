@@ -54,6 +54,7 @@ impl SourceSync {
         let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL || Some(at) <= asked_at);
 
         self.find_deleted_topics(coordinator, reading).await?;
+        note_mixed_replicas(coordinator, reading).await?;
         self.follow_topics(coordinator, reading, is_due).await?;
         self.follow_groups(coordinator, reading, is_due).await?;
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
@@ -112,6 +113,13 @@ impl SourceSync {
         let mut to_describe = Vec::new();
         for (name, found) in &reading.topics {
             match topics.get(name) {
+                Some((_, linked))
+                    if linked.state == TopicState::Promoted
+                        && is_replaced(linked.source_id.as_ref(), found.id.as_ref()) =>
+                {
+                    let text = "an earlier topic of that name was promoted here; delete that, or leave it out with --exclude-topics";
+                    omitted.insert(name.clone(), text.to_owned());
+                }
                 Some((_, linked)) if !linked.state.is_fetched() => {}
                 Some((_, linked)) if is_replaced(linked.source_id.as_ref(), found.id.as_ref()) => {
                     updates.push((name, stop_replaced(name, linked)));
@@ -225,6 +233,25 @@ impl SourceSync {
     }
 }
 
+/// Each of Kafka's replicas compacts by itself, so a new leader may lack the tombstones of values that the last one has sent.
+async fn note_mixed_replicas(coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+    let earlier = coordinator.state.lock().latest.clone().filter(|_| !coordinator.link.is_atomic());
+    let Some(earlier) = earlier else { return Ok(()) };
+
+    let epochs_in = |reading: &SourceReading, name: &String| -> Option<Vec<_>> {
+        Some(reading.topics.get(name)?.partitions.iter().map(|it| it.map(|it| it.leader_epoch)).collect())
+    };
+    let image = coordinator.context().image();
+    let mut topics = coordinator.topics(&image);
+    topics.retain(|name, (_, linked)| {
+        let is_copying = linked.state == TopicState::Copying && !linked.has_mixed_replicas;
+        is_copying && image.is_compacted_mirror(name) && epochs_in(&earlier.reading, name) != epochs_in(reading, name)
+    });
+
+    let updates = topics.iter().map(|(name, (_, linked))| LinkUpdate::NoteMixedReplicas(version_of(name, linked)));
+    coordinator.update(updates.collect()).await
+}
+
 /// Gives up the groups that the source has lost, once their offsets have expired here too. Each call looks at some.
 async fn forget_expired(coordinator: &Coordinator, mut lost: Vec<String>) -> Result<(), String> {
     if lost.len() > LOST_GROUPS_MAX {
@@ -310,6 +337,7 @@ fn topic_update(
             .unwrap_or(found.replication_factor.min(brokers).max(1)),
         is_limited: coordinator.link.is_atomic() && *name != coordinator.context().config.registry_topic,
         is_new,
+        promotion_epoch: found.promotion.map(|promotion| promotion.epoch),
     })
 }
 
@@ -327,8 +355,8 @@ async fn follow_acls(coordinator: &Coordinator) -> Result<(), String> {
 }
 
 impl Unmirrored {
-    /// Each is a sentence about the link `link`.
-    pub fn sentences(&self, link: &str) -> Vec<String> {
+    /// What the source has and this cluster lacks. Each is a sentence about the link `link`.
+    pub fn omissions(&self, link: &str) -> Vec<String> {
         let mut sentences = Vec::new();
         for (what, omitted) in [("topics", &self.topics), ("groups", &self.groups)] {
             let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -341,6 +369,12 @@ impl Unmirrored {
         }
 
         sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
+        sentences
+    }
+
+    /// The omissions, and the mirrors of deleted topics.
+    pub fn sentences(&self, link: &str) -> Vec<String> {
+        let mut sentences = self.omissions(link);
         if !self.deleted_topics.is_empty() {
             sentences.push(format!(
                 "the source of the link {link} lacks the topics {}; keep their mirrors with `ottla link promote {link} \

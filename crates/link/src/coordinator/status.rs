@@ -67,7 +67,10 @@ impl Coordinator {
             unmeasured_status(self.context(), &image, self.name(), link.unwrap_or_else(|| self.link.clone()));
         status.problems = self.notices_after(STATUS_GRACE).into_iter().map(|notice| notice.text).collect();
 
-        let state = self.state.lock();
+        let (topics, state) = (self.topics(&image), self.state.lock());
+        status.switchover_obstacles = state.unmirrored.omissions(self.name());
+        status.switchover_obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Writable));
+
         for topic in &mut status.topics {
             let TopicStatus { name, linked, .. } = &*topic;
             let reports = state.reports.get(name).into_iter().flatten();
@@ -152,6 +155,17 @@ impl Coordinator {
             }
         }
 
+        let late = topics.iter().filter(|(_, (_, linked))| linked.state.has_records_of_drill());
+        let late = some_of(
+            late.map(|(topic, _)| topic).filter(|_| matches!(self.link.phase, Phase::Mirroring | Phase::Promoted)),
+        );
+        if !late.is_empty() {
+            let text = format!(
+                "the link {name} has not removed its drill's records from {late}; each partition needs a leader and its min ISR"
+            );
+            notices.push(Notice::new(Code::LinkBehind, text));
+        }
+
         let stopped = topics.iter().filter_map(|(topic, (_, linked))| match &linked.state {
             // No repair can help a topic that the source lacks, and another notice has its remedy.
             TopicState::Stopped(reason) if !state.unmirrored.deleted_topics.contains(topic) => Some(format!(
@@ -162,7 +176,11 @@ impl Coordinator {
             _ => None,
         });
         notices.extend(Code::MirrorStopped.notices(stopped.take(STOPPED_MAX)));
-        notices.extend(Code::LinkWritesOnBothSides.notices(self.writes_on_both_sides(&state, &topics)));
+        notices.extend(Code::LinkWritesOnBothSides.notices(self.writes_on_both_sides(
+            &state,
+            &topics,
+            SourceRole::Writable,
+        )));
 
         let refusing = state.reports.iter().filter(|(topic, partitions)| {
             let is_closed =
@@ -227,21 +245,30 @@ impl Coordinator {
         let unverified = some_of(unverified.map(|(topic, _)| topic));
         if !unverified.is_empty() {
             let text = format!(
-                "the first copy of {unverified} from Kafka before 3.1 may have missed tombstones; run `ottla link verify {name} --deep`"
+                "the first copy of {unverified} may have missed tombstones; run `ottla link verify {name} --deep`"
             );
             notices.push(Notice::new(Code::LinkIncomplete, text));
         }
         notices.extend(Code::LinkIncomplete.notices(state.unmirrored.sentences(name)));
     }
 
-    fn writes_on_both_sides(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
+    /// Looks only at the source's topics that have this role.
+    pub(super) fn writes_on_both_sides(
+        &self,
+        state: &State,
+        topics: &LinkedTopics,
+        role: SourceRole,
+    ) -> Option<String> {
         let latest = state.latest.as_ref()?;
         let image = self.context().image();
         let has_more = |name: &String, found: &SourceTopic| {
             let has_records = || partitions_of(found).any(|(_, it)| it.high_watermark > 0);
             match topics.get(name) {
                 Some((_, linked)) if linked.state != TopicState::Promoted => false,
-                Some((_, linked)) if latest.topic(name, linked).is_none() => has_records(),
+                // A link that still mirrors names such a topic as one that it leaves out.
+                Some((_, linked)) if latest.topic(name, linked).is_none() => {
+                    self.link.phase == Phase::Promoted && has_records()
+                }
                 Some((topic, _)) => partitions_of(found).any(|(index, it)| {
                     let reported = ends_of(&state.reports, name, index).and_then(|ends| ends.promotion_offset);
                     let promotion_offset = reported.or(topic.partitions.find(index).is_none().then_some(0));
@@ -252,15 +279,17 @@ impl Coordinator {
                 None => has_records() && !image.operations.has_deleted_promoted(self.name(), name, found.id.as_ref()),
             }
         };
-        let writable = latest.reading.topics.iter().filter(|(_, found)| found.role == SourceRole::Writable);
-        let written = writable.filter(|(name, found)| has_more(name, found));
+        let written = latest.reading.topics.iter().filter(|(name, found)| found.role == role && has_more(name, found));
         let (name, written) = (self.name(), some_of(written.map(|(name, _)| name)));
 
-        let remedy = match self.link.is_atomic() && self.link.phase == Phase::Promoted {
-            true => format!("run `ottla link reverse {name}` there, which sets them aside"),
-            false => format!(
-                "move its producers, copy the records from the offsets in `ottla link status {name} -o json` on, and delete the link"
-            ),
+        let copy =
+            format!("move its producers, copy the records from the offsets in `ottla link status {name} -o json` on");
+        let remedy = match self.link.phase {
+            Phase::Promoted if self.link.is_atomic() => {
+                format!("run `ottla link reverse {name}` there, which sets them aside")
+            }
+            Phase::Promoted => format!("{copy}, and delete the link"),
+            _ => format!("{copy}, and leave the topic out with `ottla link alter {name} --exclude-topics`"),
         };
         (!written.is_empty())
             .then(|| format!("the source of the link {name} has records of {written} beyond the promotion; {remedy}"))

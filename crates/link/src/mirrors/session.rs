@@ -47,6 +47,10 @@ pub(super) struct Partitions {
     pub possible_gaps: BTreeSet<Key>,
     /// The partitions whose last leader epoch is to be looked up at the source.
     pub unvalidated: BTreeSet<Key>,
+    /// The partitions that wait for the source's configs of their topics.
+    pub without_configs: BTreeSet<Key>,
+    /// The partitions with transactions whose markers may have been in a gap.
+    pub with_doubts: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.
@@ -108,7 +112,7 @@ impl Partitions {
         let entry = self.entries.get_mut(&key).expect("only its own partitions have errors");
         entry.cursor.take().into_iter().for_each(|cursor| cursor.close(self.responded_ms));
         entry.target.mirror.set_fetch_state(match error {
-            FetchError::InDoubt | FetchError::Retry => FetchState::Unchecked,
+            FetchError::InDoubt | FetchError::ConfigsUnknown | FetchError::Retry => FetchState::Unchecked,
             FetchError::StaleMetadata(reason) | FetchError::Wait(reason) => FetchState::Waiting(reason),
             FetchError::Stop(reason) => FetchState::Stopped(reason),
         });

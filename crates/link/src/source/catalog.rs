@@ -90,6 +90,12 @@ impl Source {
     }
 }
 
+/// The `delete.retention.ms` of a compacted topic.
+pub(crate) fn tombstone_lifetime_ms(configs: &Configs) -> Option<i64> {
+    configs.get("cleanup.policy").filter(|policy| policy.contains("compact"))?;
+    configs.get("delete.retention.ms")?.parse().ok()
+}
+
 /// A value that Ottla would refuse is left out, and the local default applies.
 fn copied_configs(result: DescribeConfigsResult) -> Configs {
     let mut configs: Configs = result.configs.into_iter().filter_map(|it| Some((it.name, it.value?))).collect_map();

@@ -67,6 +67,9 @@ pub struct TopicVersion {
 pub struct TopicRepair {
     pub topic: TopicVersion,
     pub truncations: BTreeMap<i32, Truncation>,
+    /// See [`super::RepairedEnd::equal_end`].
+    #[serde(default)]
+    pub equal_ends: BTreeMap<i32, i64>,
     pub source_id: Option<String>,
     /// The highest leader epoch at the source, as far as the sender knows it.
     pub source_epoch: i32,
@@ -98,6 +101,9 @@ pub enum LinkUpdate {
         is_limited: bool,
         /// Whether the source has just created it, so that it belongs to the next recovery point.
         is_new: bool,
+        /// The leader epoch of the topic's last promotion at the source, if it has had one.
+        #[serde(default)]
+        promotion_epoch: Option<i32>,
     },
     ReshapeTopic {
         topic: TopicVersion,
@@ -107,6 +113,8 @@ pub enum LinkUpdate {
     /// The source's registry has skipped the schema ids up to this one.
     RaiseSchemaIdFloor(i32),
     NoteCaughtUp(TopicVersion),
+    /// See [`super::LinkedTopic::has_mixed_replicas`].
+    NoteMixedReplicas(TopicVersion),
     /// The source's leader epoch of the last batch in some partitions of a compacted mirror.
     NoteSourceEpochs {
         topic: TopicVersion,

@@ -36,6 +36,9 @@ pub struct LinkStatus {
     pub open_groups: usize,
     /// Each is a sentence with the remedy.
     pub problems: Vec<String>,
+    /// The problems because of which a switchover would leave something behind at the source.
+    #[serde(default)]
+    pub switchover_obstacles: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]

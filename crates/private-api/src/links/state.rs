@@ -150,6 +150,9 @@ pub struct LinkedTopic {
     /// Whether `verify --deep` has found no difference since the copy.
     #[serde(default)]
     pub is_verified: bool,
+    /// Whether the copy of a compacted topic has had several leaders at the source, and has not been verified since.
+    #[serde(default)]
+    pub has_mixed_replicas: bool,
     /// The oldest is first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_epochs: Vec<LostEpochs>,
@@ -227,6 +230,17 @@ pub struct Divergence {
     /// The other cluster's promotion epoch. It is the lower one if a restore or a quorum recovery has raised the epochs here.
     #[serde(default)]
     pub promotion_epoch: Option<i32>,
+}
+
+/// What a repair or a reversal means for the readers of a partition that it has truncated.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct RepairedEnd {
+    /// The same records return up to this offset, however many were removed. It is `i64::MAX` if all do.
+    pub equal_end: i64,
+    /// The leader epoch of the truncation.
+    pub epoch: i32,
+    /// Until then, the consumers of earlier epochs are sent back. A reversal has its [`Divergence`] for that.
+    pub until_ms: i64,
 }
 
 /// Leader epochs in which clients may have read records that are gone. They go back to where the next epoch begins here.

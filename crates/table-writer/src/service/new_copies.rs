@@ -1,10 +1,10 @@
-//! Finds a table's position in a mirror that a cluster link has emptied and copies again. The same records return to the
+//! Finds a table's position in a mirror that has lost records, which its link copies again. The same records return to the
 //! same offsets in a higher leader epoch, so the epochs alone would have the table append them a second time.
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use iceberg_format::Position;
 use metadata::{Image, PartitionId};
-use private_api::links::{PROMOTION_EPOCH_GAP, TopicState};
+use private_api::links::{Divergence, PROMOTION_EPOCH_GAP, REVERSAL_EPOCH_GAP, TopicState};
 use private_api::tables::PartitionEnds;
 use record::{LeaderEpoch, Offset};
 
@@ -17,7 +17,7 @@ pub(super) struct NewCopy {
     pub id: PartitionId,
     position: Position,
     ends: PartitionEnds,
-    /// Where a reversal has found the lost tail to begin. Without that, only the table's last batch can be compared.
+    /// Where a reversal or a repair has found the clusters to differ. Without that, only the table's last batch can be compared.
     diverging_offset: Option<Offset>,
     /// Whether the mirror is known to have caught up with its source.
     is_complete: bool,
@@ -42,19 +42,29 @@ impl NewCopy {
             return Break(None);
         };
 
-        // The reversal must be the only truncation since the position was read: it truncates in the epoch after its own,
-        // and an earlier change of sides would have raised the epochs further. The offset 0 also stands for an unknown one.
-        let reversal = image.operations.link_divergence(id).filter(|it| {
-            let is_first = !epoch.is_none() && (1..PROMOTION_EPOCH_GAP).contains(&it.epoch.saturating_sub(epoch.0));
-            is_first && partition.lossy_epoch.0 == it.epoch.saturating_add(1) && it.offset > 0
-        });
-        let diverging_offset = reversal.map(|it| Offset(it.offset));
-        if !diverging_offset.map_or(kept_end.0 <= ends.log_start, |offset| kept_end < offset) {
+        // A link's truncation counts only if no election or restore has lost records since.
+        let repaired = image.operations.link_repaired_end(id).filter(|it| it.epoch == partition.lossy_epoch.0);
+        let reversal =
+            image.operations.link_divergence(id).filter(|it| it.epoch.saturating_add(1) == partition.lossy_epoch.0);
+        let diverging_offset = match reversal {
+            Some(reversal) => is_first_reversal_since(&reversal, epoch).then_some(reversal.offset),
+            // A repair that copies all may have compared too little, so its offset counts only if the log ends there.
+            None => repaired.filter(|it| epoch.0 < it.epoch && it.equal_end <= kept_end.0).map(|it| it.equal_end),
+        };
+
+        // The offset 0 also stands for an unknown one. A mirror gets back all else that it has lost.
+        let diverging_offset = diverging_offset.filter(|offset| *offset > 0).map(Offset);
+        let may_return = linked.promotion.is_none() || kept_end.0 <= ends.log_start;
+        if !diverging_offset.map_or(may_return, |offset| kept_end < offset) {
             return Continue(());
         }
 
-        let is_complete =
-            !matches!(linked.state, TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_));
+        // After a restore or an unclean election, a mirror catches up without a change of its state.
+        let is_complete = match linked.state {
+            TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_) => false,
+            TopicState::Mirror => repaired.is_some(),
+            TopicState::Drill | TopicState::Promoted | TopicState::Demoted => true,
+        };
         Break(Some(NewCopy { id, position, ends, diverging_offset, is_complete }))
     }
 
@@ -91,4 +101,11 @@ impl NewCopy {
     pub fn wait_reason(partition: i32) -> String {
         not_compared(partition, "its link has yet to copy the table's records again")
     }
+}
+
+/// An earlier change of sides would have raised the epochs further. A restore raises only those of this cluster.
+fn is_first_reversal_since(reversal: &Divergence, epoch: LeaderEpoch) -> bool {
+    let of_other_side = reversal.promotion_epoch.map(|promotion| promotion.saturating_sub(REVERSAL_EPOCH_GAP));
+    let mut gaps = of_other_side.into_iter().chain([reversal.epoch]).map(|later| later.saturating_sub(epoch.0));
+    !epoch.is_none() && gaps.any(|gap| (1..PROMOTION_EPOCH_GAP).contains(&gap))
 }

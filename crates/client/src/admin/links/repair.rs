@@ -12,7 +12,7 @@ use super::mirror_reader::MirrorReader;
 use super::truncation_plan::{SetAside, TruncationPlan};
 use crate::{Error, Session};
 
-/// `copies_again` sets all records aside, without a comparison.
+/// `copies_again` sets all records aside, also those that are equal.
 pub async fn plan(
     session: &Session,
     status: &LinkStatus,
@@ -40,15 +40,24 @@ pub async fn plan(
     let copies_again = copies_again || needs_new_copy || has_other_id;
 
     let (mut truncations, mut set_aside, mut warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut equal_ends = BTreeMap::new();
     let (mut keeps_records, mut skips_start) = (false, false);
     for index in 0..topic.partitions as i32 {
         let mut reader = MirrorReader::new(session, name, index);
         let mirror = reader.read_offsets(Side::Mirror).await?;
         let log = mirror.log_start..mirror.high_watermark;
+        let equal_end = match copies_again {
+            true if has_other_id => 0,
+            // A mirror may be copied again because it cannot be read.
+            true => find_equal_end(&mut reader, &log).await.unwrap_or(0),
+            false => find_equal_end(&mut reader, &log).await?,
+        };
         let truncation = match copies_again {
             true => (log.end > 0).then_some(Truncation::To(0)),
-            false => choose_truncation(&mut reader, &log).await?,
+            false if equal_end < log.end => Some(Truncation::To(equal_end)),
+            false => skip_obstacle(&mut reader, &log).await?,
         };
+        equal_ends.extend(truncation.map(|_| (index, if equal_end < log.end { equal_end } else { i64::MAX })));
 
         let removed = truncation.and_then(|truncation| SetAside::of(name, index, &log, truncation));
         keeps_records |= removed.as_ref().map_or(log.end, |removed| removed.from) > log.start;
@@ -64,6 +73,7 @@ pub async fn plan(
     let repair = TopicRepair {
         topic: TopicVersion { name: name.to_owned(), version: topic.linked.version },
         truncations,
+        equal_ends,
         source_id: first.topic_id,
         source_epoch: topic.linked.source_epoch,
         skips_start,
@@ -74,23 +84,22 @@ pub async fn plan(
     Ok(TruncationPlan { change: LinkChange::Repair(vec![repair]), set_aside, warnings })
 }
 
-async fn choose_truncation(reader: &mut MirrorReader<'_>, log: &Range<i64>) -> Result<Option<Truncation>, Error> {
+/// The offset up to which the mirror's log is known to continue the source's.
+async fn find_equal_end(reader: &mut MirrorReader<'_>, log: &Range<i64>) -> Result<i64, Error> {
     let source = reader.read_offsets(Side::Source).await?;
     let shared = log.start.max(source.log_start)..log.end.min(source.high_watermark);
     let equal_end = last_equal_end(reader, shared.clone()).await?;
 
-    let kept_end = match equal_end {
+    Ok(match equal_end {
         Some(end) => end,
         None if shared.is_empty() && source.high_watermark >= log.end => log.end,
         None => 0,
-    };
-    let truncation = (kept_end < log.end).then_some(Truncation::To(kept_end));
-    if truncation.is_some() {
-        return Ok(truncation);
-    }
+    })
+}
 
-    // The logs agree, so the obstacle lies beyond the mirror's end.
-    let from = log.end.max(source.log_start);
+/// The logs agree, so an obstacle lies beyond the mirror's end.
+async fn skip_obstacle(reader: &mut MirrorReader<'_>, log: &Range<i64>) -> Result<Option<Truncation>, Error> {
+    let from = log.end.max(reader.read_offsets(Side::Source).await?.log_start);
     let next = reader.read(Side::Source, from, Extent::Batches).await?;
     let restart_offset = match next.has_old_format {
         true => end_of_old_formats(reader, from, &next).await?,

@@ -51,11 +51,13 @@ fn first_lost_offset(call: &Call, partition: &Partition, epoch: LeaderEpoch) -> 
     // This image is at least as new as the partition's leader epoch.
     let image = call.broker.replicas.image();
     let linked = image.operations.linked_topic(partition.topic_id())?;
+    let (id, now_ms) = ((partition.topic_id(), partition.name().partition), call.broker.env.clock.wall_ms());
 
-    let divergence = image.operations.link_divergence((partition.topic_id(), partition.name().partition));
-    let diverging = divergence.filter(|it| it.concerns(epoch.0)).map(|it| Offset(it.offset));
-
-    let after_loss = linked.epoch_after_loss(epoch.0, call.broker.env.clock.wall_ms());
+    let reversed = image.operations.link_divergence(id).filter(|it| it.concerns(epoch.0));
+    let repaired = image.operations.link_repaired_end(id).filter(|it| epoch.0 < it.epoch && now_ms < it.until_ms);
+    let after_loss = linked.epoch_after_loss(epoch.0, now_ms);
     let kept = after_loss.and_then(|next| partition.log().end_offset_for_epoch(LeaderEpoch(next - 1)));
-    diverging.into_iter().chain(kept.map(|(_, end)| end)).min()
+
+    let offsets = [reversed.map(|it| it.offset), repaired.map(|it| it.equal_end), kept.map(|(_, end)| end.0)];
+    offsets.into_iter().flatten().min().map(Offset)
 }

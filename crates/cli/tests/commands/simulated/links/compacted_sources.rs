@@ -1,8 +1,8 @@
 //! Tests the mirrors of compacted topics, whose sources may have removed the batches that show a difference.
 use client::admin::links::{self, changes};
-use private_api::links::{LinkChange, SourceCluster};
+use private_api::links::{LinkChange, LinkSettings, SourceCluster};
 
-use super::sites::{assert_mirrored, back_up, expect_set_aside, restore, with_sites};
+use super::sites::{assert_mirrored, back_up, disconnect, expect_set_aside, restore, with_sites};
 use crate::simulated::cluster::Cluster;
 
 const CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=1000"];
@@ -24,6 +24,18 @@ async fn compact(cluster: &Cluster, offset: i64) {
 async fn restart(cluster: &Cluster) {
     cluster.stop(1).await;
     cluster.start([1]).await;
+}
+
+/// No simulated source runs Kafka, so the link is created again as `check` would describe one.
+async fn link_to_kafka(target: &Cluster, lacks_delete_horizons: bool, bytes_per_second_max: Option<u64>) {
+    target.create_link().await;
+    let link = links::find(&target.session(), "dr").await.unwrap().link;
+    target.ok("link delete dr --delete-mirrors").await;
+
+    let source = SourceCluster { is_atomic: false, lacks_delete_horizons, ..link.source.unwrap() };
+    let creation = LinkChange::Create { settings: LinkSettings { bytes_per_second_max, ..link.settings }, source };
+    changes::run(&target.session(), "dr", &creation).await.unwrap().unwrap();
+    target.sleep(1).await;
 }
 
 /// Leaves the paused mirror with `b=1` at offset 1, and the source without it. Its leader epoch is lost too, unless the
@@ -124,6 +136,34 @@ fn a_reversal_copies_a_partition_whole_that_had_lost_mirrored_records_before_the
 }
 
 #[test]
+fn a_mirror_that_was_away_is_judged_by_the_configs_that_its_source_has_got_meanwhile() {
+    for (policy, retention_ms) in [("compact", 61_000), ("delete", 61_000), ("delete", 86_400_000)] {
+        with_sites(1, &CLEANER, async move |source, standby| {
+            create_prices(&source).await;
+            source.ok(&format!("config set topic prices cleanup.policy={policy} --yes")).await;
+            standby.create_link().await;
+
+            disconnect(&source, &standby);
+            let configs = format!("cleanup.policy=compact delete.retention.ms={retention_ms}");
+            source.ok(&format!("config set topic prices {configs} --yes")).await;
+            source.write("prices", 0, "b=1 a= b=2").await;
+            for _ in 0..12 {
+                compact(&source, 1).await;
+            }
+            source.write("prices", 0, "c=1").await;
+            source.world.heal();
+
+            if retention_ms < 86_400_000 {
+                standby.until_finding("mirror-stopped", &["may have missed tombstones"]).await;
+            } else {
+                standby.catch_up().await;
+                standby.expect("link verify dr --deep", 0, "no difference was found").await;
+            }
+        });
+    }
+}
+
+#[test]
 fn a_deep_verification_finds_other_values_behind_batches_that_compaction_has_removed() {
     with_sites(1, &CLEANER, async |source, standby| {
         lose_record(&source, &standby, true).await;
@@ -140,15 +180,7 @@ fn a_compacted_topic_of_a_source_without_delete_horizons_is_promoted_only_after_
     with_sites(1, &[], async |old, new| {
         create_prices(&old).await;
         old.ok("topic create orders -p 1").await;
-        new.create_link().await;
-
-        // No simulated source is that old, so the link is created again as `check` would describe one.
-        let link = links::find(&new.session(), "dr").await.unwrap().link;
-        let source = SourceCluster { lacks_delete_horizons: true, ..link.source.unwrap() };
-        new.ok("link delete dr --delete-mirrors").await;
-        let creation = LinkChange::Create { settings: link.settings, source };
-        changes::run(&new.session(), "dr", &creation).await.unwrap().unwrap();
-        new.sleep(1).await;
+        link_to_kafka(&new, true, None).await;
         new.catch_up().await;
 
         new.ok("link promote dr --topic orders").await;
@@ -165,6 +197,24 @@ fn a_compacted_topic_of_a_source_without_delete_horizons_is_promoted_only_after_
             new.ok("link repair dr prices --copy-again").await;
             new.catch_up().await;
         }
+        new.ok("link verify dr --deep").await;
+        new.ok("link promote dr").await;
+    });
+}
+
+#[test]
+fn a_first_copy_that_has_had_two_leaders_at_kafka_needs_a_deep_verification() {
+    with_sites(1, &[], async |old, new| {
+        create_prices(&old).await;
+        old.write("prices", 0, &["b=1"; 20].join(" ")).await;
+        link_to_kafka(&new, false, Some(20)).await;
+        new.sleep(10).await;
+        restart(&old).await;
+        new.sleep(20).await;
+        new.ok("link alter dr --no-rate").await;
+        new.catch_up().await;
+
+        new.expect("link promote dr --wait 10s", 11, "may have missed tombstones").await;
         new.ok("link verify dr --deep").await;
         new.ok("link promote dr").await;
     });

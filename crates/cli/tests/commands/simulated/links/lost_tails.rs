@@ -241,6 +241,140 @@ fn a_consumer_of_a_mirror_goes_back_after_a_drill_and_after_a_repair() {
 }
 
 #[test]
+fn a_new_copy_of_the_same_records_moves_no_reader_unless_a_failover_opens_it_unfinished() {
+    for fails_over in [false, true] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            east.write("orders", 0, "a b c d").await;
+            east.ok("topic trim orders --to 2 --yes").await;
+            west.create_link().await;
+            west.ok("group seek nightly --to end --topic orders").await;
+
+            west.ok("link pause dr").await;
+            expect_set_aside();
+            west.ok("link repair dr orders --copy-again").await;
+            if fails_over {
+                west.ok("link failover dr").await;
+                return assert_eq!(west.offsets("nightly").await, json!([0]));
+            }
+
+            west.ok("link resume dr").await;
+            west.catch_up().await;
+            assert_eq!((west.offsets("nightly").await, epochs(&west, 0).await.1), (json!([4]), i64::MAX));
+        });
+    }
+}
+
+#[test]
+fn the_end_of_a_drill_and_a_repair_lower_a_promoted_group_that_reads_the_mirror() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a b").await;
+        east.ok("group seek readers --to end --topic orders").await;
+        west.create_link().await;
+        west.ok("link promote dr --group readers").await;
+
+        west.ok("link drill start dr").await;
+        west.write("orders", 0, "drill").await;
+        west.ok("group seek readers --to end --topic orders").await;
+        west.ok("link drill stop dr").await;
+        assert_eq!(west.offsets("readers").await, json!([2]));
+
+        east.ok("topic delete orders").await;
+        east.ok("topic create orders -p 1").await;
+        west.until_finding("mirror-stopped", &["orders"]).await;
+        expect_set_aside();
+        west.ok("link repair dr orders").await;
+        assert_eq!(west.offsets("readers").await, json!([0]));
+    });
+}
+
+#[test]
+fn a_promoted_cluster_sends_no_consumer_of_a_new_mirror_back() {
+    with_sites(1, &[], async |east, west| {
+        lose_tail(&east, &west, "").await;
+        west.write("orders", 0, "c d").await;
+        west.ok("link delete dr").await;
+        east.ok("topic delete orders").await;
+        east.create_link().await;
+        assert_eq!(epochs(&west, epochs(&east, 0).await.0).await.1, i64::MAX);
+
+        west.ok("topic add-partitions orders --total 2").await;
+        east.sleep(5).await;
+        let metadata = east.session().metadata(client::Topics::All).await.unwrap();
+        let partitions = &metadata.topic("orders").unwrap().partitions;
+        assert_eq!(partitions[0].leader_epoch, partitions[1].leader_epoch);
+    });
+}
+
+#[test]
+fn a_partition_that_is_offline_at_the_end_of_a_drill_delays_only_the_failover_of_its_own_topic() {
+    with_sites(3, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.ok("topic create scratch -p 3 -r 1").await;
+        east.write("orders", 0, "a").await;
+        east.ok("group seek readers --to end --topic orders").await;
+        west.create_link().await;
+
+        west.ok("link drill start dr").await;
+        for (topic, partition) in [("orders", 0), ("scratch", 0), ("scratch", 1), ("scratch", 2)] {
+            west.write(topic, partition, "drill").await;
+        }
+        west.ok("group seek readers --to end --topic orders").await;
+        disconnect(&east, &west);
+        west.stop(3).await;
+
+        west.expect("link failover dr --latest", 0, "scratch opens once").await;
+        west.write("orders", 0, "b").await;
+        assert_eq!((west.records("orders").await.as_str(), west.offsets("readers").await), ("0@0:a 0@1:b", json!([1])));
+        west.until_finding("link-behind", &["its drill's records from scratch"]).await;
+
+        expect_set_aside();
+        west.start([3]).await;
+        west.until("scratch is promoted", async || west.topic_state("scratch").await == "promoted").await;
+        assert_eq!(west.records("scratch").await, "");
+    });
+}
+
+#[test]
+fn a_switchover_refuses_to_set_aside_what_the_source_has_written_to_a_promoted_topic() {
+    for is_created_again in [false, true] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            east.write("orders", 0, "old").await;
+            west.create_link().await;
+            west.ok("link promote dr --topic orders").await;
+            if is_created_again {
+                east.ok("topic delete orders").await;
+                east.ok("topic create orders -p 1").await;
+            }
+            let switchover = format!("link switchover dr --wait 5s --source-bootstrap-server {}", east.address());
+
+            // The link notices only after the demotion at first, and the second time before it.
+            east.write("orders", 0, "live").await;
+            for text in ["orders", "would leave something behind"] {
+                west.expect(&switchover, 11, text).await;
+                west.sleep(10).await;
+            }
+            assert!(east.records("orders").await.ends_with("live"));
+
+            if is_created_again {
+                west.until_finding("link-incomplete", &["an earlier topic of that name"]).await;
+                west.ok("topic delete orders").await;
+                west.sleep(15).await;
+                assert_mirrored(&east, &west, "orders").await;
+            } else {
+                west.until_finding("link-writes-on-both-sides", &["--exclude-topics"]).await;
+                west.ok("link alter dr --exclude-topics orders").await;
+                west.sleep(5).await;
+            }
+            west.ok(&switchover).await;
+            assert!(east.records("orders").await.ends_with("live"));
+        });
+    }
+}
+
+#[test]
 fn a_share_group_gets_the_records_that_replace_a_lost_tail() {
     with_sites(3, &["share.coordinator.state.topic.num.partitions=2"], async |east, west| {
         lose_tail(&east, &west, "").await;

@@ -47,6 +47,32 @@ fn a_table_keeps_its_position_in_a_mirror_that_is_copied_again() {
 }
 
 #[test]
+fn a_table_keeps_its_position_in_a_mirror_that_an_unclean_election_has_shortened() {
+    with_tiered_sites(async |east, west, _| {
+        mirror_into_table(&east, &west).await;
+        east.ok("partition move orders --to 2,3 --force").await;
+        east.stop(3).await;
+        west.write("orders", 0, "d e").await;
+        east.catch_up().await;
+        assert_eq!(flushed_rows(&east).await, 5);
+
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.kill(2).await;
+        east.start([3]).await;
+        let is_elected = async || {
+            east.run("partition elect orders --unclean --yes").await;
+            east.json("partition list orders").await[0]["leader"] == json!(3)
+        };
+        east.until("broker 3 leads", is_elected).await;
+
+        east.start([2]).await;
+        west.write("orders", 0, "f").await;
+        east.catch_up().await;
+        assert_eq!(flushed_rows(&east).await, 6);
+    });
+}
+
+#[test]
 fn a_table_gets_only_the_records_that_replace_a_lost_tail_although_the_reversal_empties_the_log() {
     for (tail, rows) in [("m=lost", 7), ("m=lost n=lost o=lost", 9)] {
         with_tiered_sites(async move |east, west, _| {

@@ -1,9 +1,8 @@
 //! Where a mirror goes on in its source's log. A new cursor first fetches the mirror's last batch again, and compares
 //! the two. A source that differs stops the mirror, which may have the only copy of its records.
-//!
-//! If compaction has changed that batch, two other checks must pass. The last batch that is left below the mirror's end must
-//! be equal, which also finds a source that was restored from a snapshot of its disks and uses its leader epochs again. And
-//! the batch's leader epoch must not end below the mirror's end, which also finds records that compaction has removed.
+mod appends;
+mod continuity;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +12,13 @@ use bytes::Bytes;
 use connections::describe_error;
 use env::Instant;
 use planted_bugs::planted;
-use private_api::links::{BatchMark, FetchState, Likeness, StopReason, TopicState};
+use private_api::links::{BatchMark, FetchState, Likeness, StopReason};
 use protocol::fetch_response::PartitionData;
-use protocol::offset_for_leader_epoch_response::EpochEndOffset;
 use protocol::{ErrorCode, Records};
-use record::builder::end_txn_marker;
-use record::control_records::EndTxnMarker;
-use record::{BatchError, BatchMut, BatchView, Batches, LeaderEpoch, Offset, Timestamp};
+use record::{BatchError, BatchView, Batches, LeaderEpoch, Offset};
 use replication::partition::AppendError;
 
+pub(crate) use self::appends::COMPACTED_LAG_MS_MIN;
 use super::mirror::Mirror;
 use crate::batch_reads;
 use crate::context::Context;
@@ -30,11 +27,6 @@ use crate::context::Context;
 const UNREPLICATED_BYTES_MAX: u64 = 16 << 20;
 /// A compacted source that sends no batch for this long, although its end is higher, may have none.
 const GAP_AFTER: Duration = Duration::from_secs(2);
-/// Each step of a search for a comparable batch goes this many times further back.
-const SEARCH_FACTOR: i64 = 16;
-/// A mirror may always be this far behind a compacted source, or a topic with a tiny `delete.retention.ms` could never
-/// be copied.
-pub(crate) const COMPACTED_LAG_MS_MIN: i64 = 60_000;
 
 pub(super) struct Cursor {
     mirror: Arc<Mirror>,
@@ -67,6 +59,8 @@ enum Position {
 pub(super) enum FetchError {
     /// The source's log may not contain the fetch offset.
     InDoubt,
+    /// The source must tell the topic's configs before the next batch is appended.
+    ConfigsUnknown,
     Retry,
     StaleMetadata(String),
     Stop(StopReason),
@@ -119,44 +113,6 @@ impl Cursor {
             None => {}
         }
         Ok(cursor)
-    }
-
-    fn begin_validation(&mut self, now: Instant) {
-        match self.source_epoch {
-            Some(epoch) => self.position = Position::Validating(epoch),
-            None => self.begin_following(now),
-        }
-    }
-
-    /// A session says no more about a partition until it has new records, so its last response counts as an empty one.
-    fn begin_following(&mut self, now: Instant) {
-        self.position = Position::Following;
-        if self.source_end.is_some() {
-            self.receive_nothing(now);
-        }
-    }
-
-    pub fn epoch_to_validate(&self) -> Option<LeaderEpoch> {
-        if let Position::Validating(epoch) = self.position { Some(epoch) } else { None }
-    }
-
-    /// Decides by the source's response to OffsetForLeaderEpoch for [`Self::epoch_to_validate`].
-    pub fn validate(&mut self, found: &EpochEndOffset, now: Instant) -> Result<(), FetchError> {
-        if found.error_code != 0 {
-            return Err(FetchError::of_code(found.error_code));
-        }
-        let epoch = self.epoch_to_validate().expect("the fetcher has asked for it");
-        if LeaderEpoch(found.leader_epoch) != epoch || Offset(found.end_offset) < self.end {
-            let text = format!(
-                "ends at offset {} in its source's leader epoch {}, which does not reach that offset there. Compaction has \
-                 left no batch to compare, and the source may have lost records",
-                self.end, epoch.0
-            );
-            return Err(self.stop(&text, true));
-        }
-
-        self.begin_following(now);
-        Ok(())
     }
 
     /// The source has had nothing new until `responded_ms`, if it had nothing in its last response about this partition.
@@ -290,40 +246,6 @@ impl Cursor {
         Ok(size_bytes)
     }
 
-    /// Compares the last of these batches that lies below the mirror's end. The source may have lost records before it was
-    /// compacted, and then differs from some offset on. Without such a batch, the search goes further back than `from`.
-    async fn search(&mut self, records: &[u8], from: Offset, now: Instant) -> Result<(), FetchError> {
-        let log = self.mirror.replica.log();
-        let start = self.mirror.progress.lock().source_log_start.max(log.ends().log_start);
-        let marks = Batches::new(records).map_while(Result::ok).map(|batch| mark_of(&batch));
-        let last = marks.filter(|it| it.record_count > 0 && (start.0..self.end.0).contains(&it.base_offset)).last();
-
-        let Some(last) = last else {
-            let earlier = self.end - (self.end - from).saturating_mul(SEARCH_FACTOR).min(self.end - start);
-            match earlier < from && !matches!(self.position, Position::Scanning(_)) {
-                true => self.position = Position::Searching(earlier),
-                false => self.begin_validation(now),
-            }
-            return Ok(());
-        };
-
-        let offset = Offset(last.base_offset);
-        let chunk = log.read_chunk(offset..self.end).await.ok().and_then(Result::ok);
-        let batches = chunk.ok_or_else(|| FetchError::Wait("its last batches cannot be read".to_owned()))?.batches;
-        let mut marks = Batches::new(&batches).map_while(Result::ok).map(|batch| mark_of(&batch));
-        let own = marks.find(|it| (it.base_offset..it.next_offset).contains(&offset.0));
-        if own.is_some_and(|own| own.compare(&last) == Likeness::Different) {
-            let text = format!("has another batch than its source at offset {offset}: the source has lost records");
-            return Err(self.stop(&text, true));
-        }
-        let next = Offset(last.next_offset);
-        match from < next && next < self.end {
-            true => self.position = Position::Scanning(next),
-            false => self.begin_validation(now),
-        }
-        Ok(())
-    }
-
     fn receive_nothing(&mut self, now: Instant) {
         let gap = self.source_end.map(|end| FetchState::EndsInGap(end.0));
         if Some(self.mirror.fetch_state()) == gap {
@@ -358,117 +280,6 @@ impl Cursor {
         }
         self.position = if source.start > self.end { Position::Skipping(source.start) } else { Position::Following };
         Ok(())
-    }
-
-    /// Goes on beyond records that the source has deleted before they were mirrored, unless retention has overtaken a
-    /// mirror on which the operator relies.
-    fn skip_to(&mut self, context: &Context, start: Offset) -> Result<(), FetchError> {
-        let (rules, replica) = (&self.mirror.rules, &self.mirror.replica);
-        let mut open = replica.log().active_producers();
-        open.retain(|(_, producer)| producer.txn_first_offset.is_some());
-
-        let is_expected =
-            self.end == Offset::ZERO || rules.linked.state == TopicState::Copying || rules.has_unlimited_retention();
-        if !is_expected || open.len() as i64 > start - self.end {
-            let text =
-                format!("ends at offset {}, and the source has deleted the records from there to {start}", self.end);
-            return Err(self.stop(&text, false));
-        }
-        if self.end > Offset::ZERO {
-            tracing::info!(partition = %replica.name(), from = self.end.0, to = start.0, "a mirror skips offsets that its source has deleted");
-        }
-
-        self.mirror.progress.lock().skipped_end = Some(start);
-
-        // The markers of the open transactions may be among the skipped offsets. Their records are deleted either way.
-        let now = Timestamp(context.wall_ms());
-        let mut markers = Vec::new();
-        for (at, (id, producer)) in open.iter().enumerate() {
-            let abort = EndTxnMarker { committed: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
-            let mut marker = end_txn_marker(now, *id, producer.epoch, abort);
-            BatchMut::parse(&mut marker).expect("a batch that was just built").set_base_offset(self.end + at as i64);
-            markers.extend(marker);
-        }
-        if !markers.is_empty() {
-            self.end = replica.append_mirrored(self.mirror.epoch, self.end, &markers.into(), now)?;
-        }
-        if self.end < start {
-            self.end = replica.skip_mirrored(self.mirror.epoch, self.end, start, now)?;
-        }
-        Ok(())
-    }
-
-    async fn append(&mut self, context: &Context, mut records: Bytes) -> Result<usize, FetchError> {
-        let replica = self.mirror.replica.clone();
-        let mut appended_bytes = 0;
-        loop {
-            let (size_bytes, last_epoch) = self.appendable(&records, context.wall_ms())?;
-            if size_bytes == 0 {
-                return Ok(appended_bytes);
-            }
-
-            let batches = records.split_to(size_bytes);
-            if context.broker.replicas.is_too_full_to_mirror(&replica) {
-                return Err(FetchError::Retry);
-            }
-            if !replica.log().has_memory_to_copy(&batches) {
-                return Err(FetchError::Wait("its broker has no memory for more aborted transactions".to_owned()));
-            }
-            replica.wait_for_space(size_bytes).await?;
-            self.end = replica.append_mirrored(self.mirror.epoch, self.end, &batches, Timestamp(context.wall_ms()))?;
-            appended_bytes += size_bytes;
-            self.mirror.progress.lock().source_epoch = Some(last_epoch);
-        }
-    }
-
-    /// The size of the first batches that may be appended, and the leader epoch of their last. A batch that may not is an
-    /// error only if it is the first.
-    fn appendable(&self, records: &[u8], now_ms: i64) -> Result<(usize, LeaderEpoch), FetchError> {
-        let rules = &self.mirror.rules;
-        let caught_up_ms = self.mirror.progress.lock().caught_up_ms;
-        let lag_ms = now_ms - caught_up_ms;
-        let was_behind = |until_ms: i64, limit_ms: i64| until_ms - caught_up_ms > limit_ms.max(COMPACTED_LAG_MS_MIN);
-        let was_behind_earlier =
-            rules.linked.earlier_delete_retention.is_some_and(|it| was_behind(it.until_ms, it.value_ms));
-        let may_miss_tombstones =
-            rules.is_compacted && (was_behind(now_ms, rules.delete_retention_ms) || was_behind_earlier);
-
-        // A gap may have had the marker that aborts an open transaction, which its producer's next one would commit.
-        let may_miss_marker = rules.is_compacted
-            && lag_ms > rules.delete_retention_ms
-            && self.mirror.replica.log().first_undecided_offset().is_some();
-
-        let (mut size_bytes, mut expected, mut last_epoch) = (0, self.end, LeaderEpoch::NONE);
-        for batch in Batches::new(records) {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(BatchError::Truncated { .. }) => break,
-                Err(_) if size_bytes > 0 => break,
-                Err(error) => return Err(self.unreadable(&error)),
-            };
-
-            let is_emptied_marker = batch.is_control() && batch.record_count() == 0;
-            if is_emptied_marker && size_bytes > 0 {
-                break;
-            }
-            if is_emptied_marker && self.mirror.replica.log().has_open_transaction(batch.producer_id()) {
-                return Err(self.stop("has an open transaction whose marker the source has compacted away", true));
-            }
-            let follows_gap = batch.base_offset() > expected;
-            let is_compacted = self.end > Offset::ZERO && (follows_gap || mark_of(&batch).is_compacted());
-            if may_miss_tombstones && is_compacted || may_miss_marker && follows_gap {
-                if rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
-                    return Err(FetchError::Wait("its link's coordinator has not told the recovery point".to_owned()));
-                }
-                let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort \
-                            markers. If a new copy takes longer than that, raise it at the source first";
-                return Err(self.stop(text, true));
-            }
-
-            size_bytes += batch.size_bytes();
-            (expected, last_epoch) = (batch.next_offset(), batch.partition_leader_epoch());
-        }
-        Ok((size_bytes, last_epoch))
     }
 
     fn unreadable(&self, error: &BatchError) -> FetchError {

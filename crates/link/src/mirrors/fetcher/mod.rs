@@ -1,27 +1,23 @@
 //! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
-use std::collections::BTreeMap;
+mod inquiries;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::{Address, CallError, Connection, epoch_lookup};
-use env::collections::Collect;
+use client::{Address, CallError, Connection};
 use env::sync::Mutex;
-use private_api::links::Extent;
 use protocol::fetch_response::FetchResponse;
 use protocol::metadata_request::MetadataRequest;
 use protocol::{ApiKey, Uuid};
-use record::TopicPartition;
 use tokio::sync::Notify;
 
+use super::Mirrors;
 use super::cursor::FetchError;
 use super::session::{BACK_PRESSURE_POLL, BACKOFF_MAX, BACKOFF_MIN, Entry, Key, Partitions, Target};
-use super::{Mirrors, start_check};
-use crate::batch_reads;
 use crate::context::{Context, check_code};
 use crate::source::REQUEST_TIMEOUT;
-use crate::source::offsets::{self, Bound, SourcePosition};
 
 /// Kafka 2.4 has version 11.
 const VERSION_MIN: i16 = 11;
@@ -114,9 +110,9 @@ impl Fetcher {
                 self.check_starts(&connection, partitions).await.map_err(|error| source.describe(&error))?;
                 check_starts_at = context.now() + START_CHECK_INTERVAL;
             }
-            self.resolve(&connection, partitions, &in_doubt).await.map_err(|error| source.describe(&error))?;
-            self.probe_gaps(&connection, partitions).await.map_err(|error| source.describe(&error))?;
-            self.validate(&connection, partitions).await.map_err(|error| source.describe(&error))?;
+            Box::pin(self.inquire(&connection, partitions, &in_doubt))
+                .await
+                .map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
                 context.sleep(throttle).await;
             }
@@ -184,6 +180,9 @@ impl Fetcher {
                 if cursor.epoch_to_validate().is_some() {
                     partitions.unvalidated.insert(key.clone());
                 }
+                if cursor.doubted_transaction().is_some() {
+                    partitions.with_doubts.insert(key.clone());
+                }
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
                 match outcome {
@@ -195,6 +194,10 @@ impl Fetcher {
                         partitions.changed.extend((has_moved || must_wait).then_some(key));
                     }
                     Err(FetchError::InDoubt) => in_doubt.push(key),
+                    Err(FetchError::ConfigsUnknown) => {
+                        partitions.changed.insert(key.clone());
+                        partitions.without_configs.insert(key);
+                    }
                     Err(error) => self.handle_error(partitions, key, error),
                 }
             }
@@ -204,88 +207,6 @@ impl Fetcher {
         self.mirrors.rate.lock().record(received_bytes, context.now());
         partitions.responded_ms = sent_ms;
         in_doubt
-    }
-
-    async fn resolve(
-        &self,
-        connection: &Connection,
-        partitions: &mut Partitions,
-        keys: &[Key],
-    ) -> Result<(), CallError> {
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let keys = keys.iter().collect_set();
-        let positions: Vec<_> = keys.iter().map(|key| partitions.position_of(key)).collect();
-        let starts = offsets::list(connection, &positions, Bound::LogStart).await?;
-        let ends = offsets::list(connection, &positions, Bound::HighWatermark).await?;
-
-        for (key, (start, end)) in keys.into_iter().zip(starts.into_iter().zip(ends)) {
-            let Some(cursor) = partitions.entries.get_mut(key).and_then(|entry| entry.cursor.as_mut()) else {
-                continue;
-            };
-            match start
-                .and_then(|start| Ok(start..end?))
-                .map_err(FetchError::of_code)
-                .and_then(|it| cursor.resolve(self.context(), it))
-            {
-                Ok(()) => drop(partitions.changed.insert(key.clone())),
-                Err(error) => self.handle_error(partitions, key.clone(), error),
-            }
-        }
-        Ok(())
-    }
-
-    async fn check_starts(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        for (key, error) in start_check::check(connection, partitions, self.context().wall_ms()).await? {
-            self.handle_error(partitions, key, error);
-        }
-        Ok(())
-    }
-
-    /// A partition also gets nothing while others fill the responses, so only a request for it alone shows a gap.
-    async fn probe_gaps(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        for key in std::mem::take(&mut partitions.possible_gaps) {
-            let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
-            let (from, now) = (cursor.fetch_offset(), self.context().now());
-
-            if cursor.may_be_in_gap(now) {
-                let position = SourcePosition { topic: &key.0, index: key.1, leader_epoch: target.leader_epoch };
-                let read = batch_reads::fetch(connection, position, from.0, Extent::OneBatch, Duration::ZERO).await?;
-                cursor.note_probe(read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty())), now);
-            }
-            partitions.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
-            partitions.unvalidated.extend(cursor.epoch_to_validate().map(|_| key.clone()));
-            partitions.possible_gaps.extend(cursor.lacks_batches().then_some(key));
-        }
-        Ok(())
-    }
-
-    async fn validate(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
-        let mut asked = BTreeMap::new();
-        for key in std::mem::take(&mut partitions.unvalidated) {
-            let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get(&key) else { continue };
-            if let Some(epoch) = cursor.epoch_to_validate() {
-                asked.insert(TopicPartition::new(&*key.0, key.1), ((target.leader_epoch, epoch.0), key));
-            }
-        }
-        if asked.is_empty() {
-            return Ok(());
-        }
-
-        let request = epoch_lookup::request(asked.keys(), |partition| asked[partition].0);
-        let response = connection.call_within(&request, epoch_lookup::VERSIONS, REQUEST_TIMEOUT).await?;
-        let found = epoch_lookup::results(response);
-
-        for (partition, (_, key)) in asked {
-            let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
-            let found = found.get(&partition).ok_or(FetchError::Retry);
-            match found.and_then(|found| cursor.validate(found, self.context().now())) {
-                Ok(()) => partitions.possible_gaps.extend(cursor.lacks_batches().then_some(key)),
-                Err(error) => self.handle_error(partitions, key, error),
-            }
-        }
-        Ok(())
     }
 
     fn handle_error(&self, partitions: &mut Partitions, key: Key, error: FetchError) {
