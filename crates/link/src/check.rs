@@ -1,4 +1,5 @@
 //! Looks at the other cluster before a link is created or reversed, and changes nothing.
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::context::{Context, some_of};
 use crate::coordinator::obstacle_to_mirror;
 use crate::mirrors::COMPACTED_LAG_MS_MIN;
 use crate::source::offsets::SourcePosition;
-use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced};
+use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced, promotion_order};
 use crate::task::concurrently;
 
 /// From how many topics the first batch is fetched, and from how many at a time.
@@ -354,6 +355,11 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     (query.topics, query.groups) = (settings.topics.clone(), settings.groups.clone());
     let reading = source.ask(&query).await?.map_err(|failure| failure.message)?;
     check_nothing_hidden(&source, &settings, &reading).await?;
+    if promotion_order(&context.image(), &reading).is_some_and(Ordering::is_gt) {
+        return Err(format!(
+            "this cluster was promoted after the other one, and has the current records; run `ottla link reverse {name}` on the other cluster"
+        ));
+    }
 
     let promoted = reading.topics.iter().filter_map(|(name, topic)| Some((name, topic, topic.promoted_ms?)));
     let (image, broker) = (context.image(), &context.broker);

@@ -202,9 +202,10 @@ fn describe(image: &Image, topic: &Topic) -> SourceTopic {
     };
 
     let has_failed_over = linked.as_ref().and_then(|linked| linked.promotion).is_some_and(|it| it.is_failover);
+    let needs_epochs = has_failed_over && image.is_compacted_mirror(&topic.name);
 
     SourceTopic {
-        mirrored_epochs: if has_failed_over { image.operations.link_source_epochs(topic.id) } else { BTreeMap::new() },
+        mirrored_epochs: if needs_epochs { image.operations.link_source_epochs(topic.id) } else { BTreeMap::new() },
         id: Some(topic.id.to_string()),
         replication_factor: topic.partitions.iter().map(|(_, it)| it.replicas.len() as i16).min().unwrap_or(1),
         role,

@@ -97,7 +97,7 @@ impl OperationState {
         self.of_topic(DIVERGENCES, topic).into_values().next()
     }
 
-    /// The source's leader epoch of the last batch of a compacted mirror. It is stored about a second after the batch.
+    /// The source's leader epoch of a mirror's last batch. It is stored about a second after the batch.
     pub fn link_source_epoch(&self, id: PartitionId) -> Option<i32> {
         self.of_partition(SOURCE_EPOCHS, id)
     }

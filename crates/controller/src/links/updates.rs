@@ -223,11 +223,6 @@ fn reshape_topic(
         draft.records.push(metadata::links::topic_record(topic.id, Some(&raised)));
     }
 
-    // Only compacted mirrors keep these current.
-    if shape.configs.get("cleanup.policy").is_some_and(|policy| !policy.contains("compact")) {
-        draft.image().operations.forget_link_source_epochs(topic.id).into_iter().for_each(|it| draft.records.push(it));
-    }
-
     let missing = shape.partitions.saturating_sub(topic.partitions.len() as i32);
     if missing > 0 {
         let added = take_room(*room, missing)?;

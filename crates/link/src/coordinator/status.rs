@@ -1,4 +1,5 @@
 //! What a link says about itself, in `ottla link status` and in health.
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use private_api::links::{
 use super::point::{Point, partitions_of};
 use super::{Coordinator, LinkedTopics, Reports, State};
 use crate::context::{Context, some_of};
+use crate::source::promotion_order;
 
 /// A recovery point of this age is a problem. The status tells sooner what it waits for.
 const POINT_AGE_MAX: Duration = Duration::from_secs(60);
@@ -261,6 +263,13 @@ impl Coordinator {
     ) -> Option<String> {
         let latest = state.latest.as_ref()?;
         let image = self.context().image();
+        if self.link.phase == Phase::Promoted && promotion_order(&image, &latest.reading).is_some_and(Ordering::is_lt) {
+            let name = self.name();
+            return Some(format!(
+                "the other cluster of the link {name} was promoted after this one, which still accepts writes; run `ottla link reverse {name}` on this cluster"
+            ));
+        }
+
         let has_more = |name: &String, found: &SourceTopic| {
             let has_records = || partitions_of(found).any(|(_, it)| it.high_watermark > 0);
             match topics.get(name) {

@@ -159,7 +159,7 @@ impl Mirror {
             first_undecided_offset: log.first_undecided_offset().map(|offset| offset.0),
             promotion_offset: log.promotion_offset().map(|offset| offset.0),
             skipped_end: progress.skipped_end.map(|offset| offset.0),
-            source_epoch: progress.source_epoch.filter(|_| self.rules.is_compacted).map(|epoch| epoch.0),
+            source_epoch: progress.source_epoch.map(|epoch| epoch.0),
             fetch_state,
             has_unexplained_start,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),

@@ -5,13 +5,15 @@ mod log_dirs;
 pub(crate) mod offsets;
 pub(crate) mod reading;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Address, CallError, Client, Cluster, ConnectFailure, ConnectionOptions, Topics};
 use env::sync::Mutex;
 use env::{Env, Instant};
-use private_api::links::check_link_name;
+use metadata::Image;
+use private_api::links::{SourceReading, check_link_name};
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
@@ -150,4 +152,15 @@ pub(crate) fn id_text(id: Uuid) -> Option<String> {
 /// Whether the source has deleted the mirrored topic, and created another of its name.
 pub(crate) fn is_replaced(mirrored: Option<&String>, found: Option<&String>) -> bool {
     mirrored.zip(found).is_some_and(|(mirrored, found)| mirrored != found)
+}
+
+/// Whether this cluster's promotion is later (`Greater`) or earlier than the other's, if the topics that both have promoted
+/// agree on that. A cluster that returns after a failover still has its own, earlier one.
+pub(crate) fn promotion_order(image: &Image, reading: &SourceReading) -> Option<Ordering> {
+    let mut orders = reading.topics.iter().filter_map(|(name, found)| {
+        let (other, own) = (found.promotion?, image.linked_topic_by_name(name)?.1.promotion?);
+        Some(own.epoch.cmp(&other.epoch))
+    });
+    let first = orders.next()?;
+    orders.all(|order| order == first).then_some(first)
 }

@@ -115,7 +115,7 @@ pub enum LinkUpdate {
     NoteCaughtUp(TopicVersion),
     /// See [`super::LinkedTopic::has_mixed_replicas`].
     NoteMixedReplicas(TopicVersion),
-    /// The source's leader epoch of the last batch in some partitions of a compacted mirror.
+    /// The source's leader epoch of the last batch in some partitions of a mirror.
     NoteSourceEpochs {
         topic: TopicVersion,
         epochs: BTreeMap<i32, i32>,

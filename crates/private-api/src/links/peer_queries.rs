@@ -170,7 +170,7 @@ pub struct MirrorEnds {
     /// Up to here this leader has skipped records that the source had deleted.
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
     pub skipped_end: Option<i64>,
-    /// The source's leader epoch of the last batch of a compacted mirror, once this leader has fetched that.
+    /// The source's leader epoch of the last batch, once this leader has fetched that.
     #[serde(rename = "b", skip_serializing_if = "Option::is_none")]
     pub source_epoch: Option<i32>,
     #[serde(rename = "s")]

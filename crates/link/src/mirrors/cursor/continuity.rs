@@ -19,10 +19,10 @@ impl Cursor {
     pub(super) async fn search(&mut self, records: &[u8], from: Offset, now: Instant) -> Result<(), FetchError> {
         let log = self.mirror.replica.log();
         let start = self.mirror.progress.lock().source_log_start.max(log.ends().log_start);
-        let marks = Batches::new(records).map_while(Result::ok).map(|batch| mark_of(&batch));
-        let last = marks.filter(|it| it.record_count > 0 && (start.0..self.end.0).contains(&it.base_offset)).last();
+        let batches = Batches::new(records).map_while(Result::ok);
+        let last = batches.filter(|it| it.record_count() > 0 && (start..self.end).contains(&it.base_offset())).last();
 
-        let Some(last) = last else {
+        let Some((last, epoch)) = last.map(|batch| (mark_of(&batch), batch.partition_leader_epoch())) else {
             let earlier = self.end - (self.end - from).saturating_mul(SEARCH_FACTOR).min(self.end - start);
             match earlier < from && !matches!(self.position, Position::Scanning(_)) {
                 true => self.position = Position::Searching(earlier),
@@ -36,10 +36,16 @@ impl Cursor {
         let batches = chunk.ok_or_else(|| FetchError::Wait("its last batches cannot be read".to_owned()))?.batches;
         let mut marks = Batches::new(&batches).map_while(Result::ok).map(|batch| mark_of(&batch));
         let own = marks.find(|it| (it.base_offset..it.next_offset).contains(&offset.0));
-        if own.is_some_and(|own| own.compare(&last) == Likeness::Different) {
-            let text = format!("has another batch than its source at offset {offset}: the source has lost records");
-            return Err(self.stop(&text, true));
+        match own.map(|own| own.compare(&last)) {
+            Some(Likeness::Different) => {
+                let text = format!("has another batch than its source at offset {offset}: the source has lost records");
+                return Err(self.stop(&text, true));
+            }
+            // The stored epoch lacks an election just before this broker has taken over.
+            Some(Likeness::Equal) => self.source_epoch = self.source_epoch.map(|stored| stored.max(epoch)),
+            Some(Likeness::Unknown) | None => {}
         }
+
         let next = Offset(last.next_offset);
         match from < next && next < self.end {
             true => self.position = Position::Scanning(next),

@@ -100,6 +100,28 @@ fn a_mirror_finds_a_loss_by_its_leader_epoch_if_compaction_has_removed_all_that_
 }
 
 #[test]
+fn a_mirror_finds_a_loss_in_a_topic_that_has_become_compacted_while_it_was_down() {
+    with_sites(1, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        source.ok("config set topic prices cleanup.policy=delete --yes").await;
+        let backup = back_up(&source).await;
+        source.write("prices", 0, "b=1").await;
+        standby.create_link().await;
+        standby.stop(1).await;
+
+        restore(&source, backup).await;
+        source.sleep(5).await;
+        restart(&source).await;
+        source.ok("config set topic prices cleanup.policy=compact --yes").await;
+        source.write("prices", 0, "c=1 c=2").await;
+        compact(&source, 1).await;
+
+        standby.start([1]).await;
+        standby.until_finding("mirror-stopped", &["the source may have lost records"]).await;
+    });
+}
+
+#[test]
 fn a_mirror_goes_on_after_elections_in_both_clusters_although_its_last_batch_is_gone() {
     with_sites(1, &CLEANER, async |source, standby| {
         create_prices(&source).await;

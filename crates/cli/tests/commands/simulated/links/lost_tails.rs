@@ -337,6 +337,26 @@ fn a_partition_that_is_offline_at_the_end_of_a_drill_delays_only_the_failover_of
 }
 
 #[test]
+fn of_two_promoted_clusters_only_the_one_with_the_earlier_promotion_is_reversed() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a").await;
+        west.create_link().await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+        east.catch_up().await;
+
+        east.ok("link failover dr").await;
+        east.write("orders", 0, "current").await;
+        west.until_finding("link-writes-on-both-sides", &["promoted after this one", "on this cluster"]).await;
+        east.expect("link reverse dr", 1, "this cluster was promoted after the other one").await;
+        east.write("orders", 0, "open").await;
+
+        west.ok("link reverse dr").await;
+        assert_mirrored(&east, &west, "orders").await;
+    });
+}
+
+#[test]
 fn a_switchover_refuses_to_set_aside_what_the_source_has_written_to_a_promoted_topic() {
     for is_created_again in [false, true] {
         with_sites(1, &[], async move |east, west| {
