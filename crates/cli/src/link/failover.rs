@@ -84,6 +84,9 @@ pub(super) fn show_cost(status: &LinkStatus, keeps_latest: bool, dialog: &mut Ch
     match (keeps_latest, status.link.is_atomic()) {
         (true, _) => dialog.warn([format!("With --latest {tearing}")]),
         (false, false) => dialog.warn([format!("The source takes no atomic recovery points, so {tearing}")]),
+        (false, true) if status.is_measured && status.recovery_point_age_ms.is_none() => {
+            dialog.warn([format!("Without a recovery point {tearing}")]);
+        }
         (false, true) => dialog.note("Transactions that were not committed at the recovery point are aborted.")?,
     }
     Ok(())

@@ -114,7 +114,7 @@ impl Coordinator {
 }
 
 /// No commit marker at or beyond the point may stay, since its transaction may lack another. A topic outside of the
-/// point keeps everything, which its `read_committed` consumers may have read.
+/// point keeps everything, which its `read_committed` consumers may have read. So do all topics without a point.
 fn cuts(stored: &StoredPoint, topic: &Topic, linked: &LinkedTopic) -> BTreeMap<i32, Truncation> {
     let of_topic = stored.topic(&topic.name, linked);
     let end_of = |index: i32| of_topic.and_then(|it| it.partitions.get(&index)).map_or(0, |it| it.high_watermark);
@@ -123,7 +123,7 @@ fn cuts(stored: &StoredPoint, topic: &Topic, linked: &LinkedTopic) -> BTreeMap<i
         .partitions
         .iter()
         .map(|(index, _)| index)
-        .filter(|_| linked.is_limited && stored.has(&topic.name, linked));
+        .filter(|_| linked.is_limited && stored.taken_ms.is_some() && stored.has(&topic.name, linked));
     indexes.map(|index| (index, Truncation::AtCommitFrom(end_of(index)))).collect_map()
 }
 

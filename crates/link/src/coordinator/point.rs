@@ -108,11 +108,14 @@ impl StoredPoint {
         offsets
     }
 
-    /// The offset and the metadata that stand for the time and the drill.
+    /// The offset and the metadata that stand for the time and the drill. The metadata repeats the time.
     pub fn header(&self) -> (i64, String) {
-        (self.taken_ms.unwrap_or(0), self.drill_id.to_string())
+        let taken_ms = self.taken_ms.unwrap_or(0);
+        (taken_ms, format!("{} {taken_ms}", self.drill_id))
     }
 
+    /// A restore lowers each offset to the end of its partition, and so changes the time. The point is void then, since the
+    /// backups of the mirrors are from other times.
     pub fn from_offsets(offsets: &GroupOffsets) -> StoredPoint {
         let mut point = StoredPoint::default();
         for (name, partitions) in offsets {
@@ -120,7 +123,8 @@ impl StoredPoint {
                 let numbers: Vec<i64> = metadata.split(' ').map_while(|word| word.parse().ok()).collect();
                 match numbers[..] {
                     [drill_id, ..] if name == TRANSACTION_STATE_TOPIC => {
-                        (point.taken_ms, point.drill_id) = (Some(*offset).filter(|ms| *ms > 0), drill_id);
+                        let is_intact = *offset > 0 && numbers.get(1).is_none_or(|taken_ms| taken_ms == offset);
+                        (point.taken_ms, point.drill_id) = (is_intact.then_some(*offset), drill_id);
                     }
                     [last_stable_offset, copy_id, ..] => {
                         let topic = point
@@ -135,6 +139,10 @@ impl StoredPoint {
                     _ => {}
                 }
             }
+        }
+
+        if point.taken_ms.is_none() {
+            point.topics.clear();
         }
         point
     }
@@ -152,7 +160,13 @@ mod tests {
 
         let offsets = point.to_offsets();
         assert_eq!(offsets["orders"], [(3, (9, "7 120".to_owned()))].into());
-        assert_eq!(offsets["__transaction_state"], [(0, (1_700, "55".to_owned()))].into());
+        assert_eq!(offsets["__transaction_state"], [(0, (1_700, "55 1700".to_owned()))].into());
         assert_eq!(StoredPoint::from_offsets(&offsets), point);
+
+        for lowered in [0, 12] {
+            let mut restored = offsets.clone();
+            restored.insert(TRANSACTION_STATE_TOPIC.to_owned(), [(0, (lowered, "55 1700".to_owned()))].into());
+            assert_eq!(StoredPoint::from_offsets(&restored), StoredPoint { drill_id: 55, ..StoredPoint::default() });
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use iceberg_format::Position;
 use metadata::{Image, PartitionId};
-use private_api::links::{Divergence, PROMOTION_EPOCH_GAP, REVERSAL_EPOCH_GAP, TopicState};
+use private_api::links::TopicState;
 use private_api::tables::PartitionEnds;
 use record::{LeaderEpoch, Offset};
 
@@ -47,7 +47,9 @@ impl NewCopy {
         let reversal =
             image.operations.link_divergence(id).filter(|it| it.epoch.saturating_add(1) == partition.lossy_epoch.0);
         let diverging_offset = match reversal {
-            Some(reversal) => is_first_reversal_since(&reversal, epoch).then_some(reversal.offset),
+            // An earlier change of sides may have replaced records below the reversal's offset.
+            Some(_) if linked.lost_epochs.iter().any(|lost| lost.epochs.contains(&epoch.0)) => None,
+            Some(reversal) => reversal.concerns(epoch.0).then_some(reversal.offset),
             // A repair that copies all may have compared too little, so its offset counts only if the log ends there.
             None => repaired.filter(|it| epoch.0 < it.epoch && it.equal_end <= kept_end.0).map(|it| it.equal_end),
         };
@@ -101,11 +103,4 @@ impl NewCopy {
     pub fn wait_reason(partition: i32) -> String {
         not_compared(partition, "its link has yet to copy the table's records again")
     }
-}
-
-/// An earlier change of sides would have raised the epochs further. A restore raises only those of this cluster.
-fn is_first_reversal_since(reversal: &Divergence, epoch: LeaderEpoch) -> bool {
-    let of_other_side = reversal.promotion_epoch.map(|promotion| promotion.saturating_sub(REVERSAL_EPOCH_GAP));
-    let mut gaps = of_other_side.into_iter().chain([reversal.epoch]).map(|later| later.saturating_sub(epoch.0));
-    !epoch.is_none() && gaps.any(|gap| (1..PROMOTION_EPOCH_GAP).contains(&gap))
 }

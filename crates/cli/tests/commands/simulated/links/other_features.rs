@@ -81,6 +81,11 @@ fn a_table_gets_only_the_records_that_replace_a_lost_tail_although_the_reversal_
             east.write("orders", 0, "k=a l=b").await;
             west.create_link().await;
 
+            // A drill raises the leader epochs of the reversal.
+            west.ok("link drill start dr").await;
+            west.ok("link drill stop dr").await;
+            west.catch_up().await;
+
             // Compaction uses the lost tail, so the log cannot be truncated.
             disconnect(&east, &west);
             east.write("orders", 0, "k=lost").await;
