@@ -191,9 +191,7 @@ impl Image {
 
     /// Whether the first copy of a mirror may have missed tombstones or abort markers, which only `verify --deep` finds.
     pub fn needs_verification(&self, link: &Link, topic: &str, linked: &LinkedTopic) -> bool {
-        let is_old_source = link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
-        let is_in_doubt = is_old_source && !linked.is_verified || linked.has_mixed_replicas;
-        is_in_doubt && linked.state == TopicState::Mirror && self.is_compacted_mirror(topic)
+        linked.is_in_doubt(link) && linked.state == TopicState::Mirror && self.is_compacted_mirror(topic)
     }
 
     /// A mirror has its source's effective policy as a config of its own.

@@ -4,8 +4,8 @@ use metadata::links::{Selection, link_record, retention_start_record, topic_reco
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
-    COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd, SourceCluster,
-    TopicRepair, TopicState, TopicVersion, Truncation, TruncationPurpose,
+    COPIED_CONFIGS, CopyLeaders, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd,
+    SourceCluster, TopicRepair, TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -218,7 +218,7 @@ pub(super) fn note_verified(draft: &mut ChangeDraft<'_>, topics: &[TopicVersion]
         let (topic, linked) = draft.topic(wanted)?;
         draft.records.push(topic_record(
             topic.id,
-            Some(&LinkedTopic { is_verified: true, has_mixed_replicas: false, ..linked }),
+            Some(&LinkedTopic { is_verified: true, copy_leaders: CopyLeaders::Settled, ..linked }),
         ));
     }
     Ok(())
@@ -242,7 +242,10 @@ pub(super) fn mirror_again(
         is_limited: repair.is_limited,
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !is_new_copy(repair),
         is_verified: false,
-        has_mixed_replicas: linked.has_mixed_replicas && !is_new_copy(repair),
+        copy_leaders: match linked.copy_leaders {
+            kept @ (CopyLeaders::Epochs(_) | CopyLeaders::Changed) if !is_new_copy(repair) => kept,
+            _ => CopyLeaders::Unknown,
+        },
         promotion: None,
         ..linked
     };

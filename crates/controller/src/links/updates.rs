@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
-    Acl, COPIED_CONFIGS, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX,
-    Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion,
+    Acl, COPIED_CONFIGS, CopyLeaders, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic,
+    PARTITIONS_MAX, Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -66,7 +66,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 has_skipped_start: false,
                 earlier_delete_retention: None,
                 is_verified: false,
-                has_mixed_replicas: false,
+                copy_leaders: CopyLeaders::Unknown,
                 lost_epochs: Vec::new(),
                 promotion: None,
             };
@@ -93,9 +93,9 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, since_ms, ..linked });
             Ok(())
         }
-        LinkUpdate::NoteMixedReplicas(topic) => {
-            let (topic, linked) = fetched_topic(draft, topic)?;
-            let noted = LinkedTopic { has_mixed_replicas: true, ..linked };
+        LinkUpdate::NoteCopyLeaders(topic, copy_leaders) => {
+            let (topic, linked) = draft.topic(topic)?;
+            let noted = LinkedTopic { copy_leaders: *copy_leaders, ..linked };
             draft.records.push(metadata::links::topic_record(topic.id, Some(&noted)));
             Ok(())
         }

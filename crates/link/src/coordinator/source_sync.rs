@@ -8,8 +8,8 @@ use env::Instant;
 use env::collections::Collect;
 use metadata::Image;
 use private_api::links::{
-    GROUPS_MAX, GroupState, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape,
-    TopicState,
+    CopyLeaders, GROUPS_MAX, GroupState, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason,
+    TopicShape, TopicState,
 };
 use protocol::ErrorCode;
 
@@ -54,8 +54,10 @@ impl SourceSync {
         let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL || Some(at) <= asked_at);
 
         self.find_deleted_topics(coordinator, reading).await?;
-        note_mixed_replicas(coordinator, reading).await?;
         self.follow_topics(coordinator, reading, is_due).await?;
+        if !coordinator.link.is_atomic() {
+            follow_copy_leaders(coordinator, reading).await?;
+        }
         self.follow_groups(coordinator, reading, is_due).await?;
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
             coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
@@ -233,23 +235,40 @@ impl SourceSync {
     }
 }
 
-/// Each of Kafka's replicas compacts by itself, so a new leader may lack the tombstones of values that the last one has sent.
-async fn note_mixed_replicas(coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
-    let earlier = coordinator.state.lock().latest.clone().filter(|_| !coordinator.link.is_atomic());
-    let Some(earlier) = earlier else { return Ok(()) };
-
-    let epochs_in = |reading: &SourceReading, name: &String| -> Option<Vec<_>> {
-        Some(reading.topics.get(name)?.partitions.iter().map(|it| it.map(|it| it.leader_epoch)).collect())
+/// A topic that is in the recovery point was copied before this reading. The point of a promotion waits for these updates.
+async fn follow_copy_leaders(coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+    let (earlier, stored) = {
+        let state = coordinator.state.lock();
+        (state.latest.clone(), state.stored.clone().unwrap_or_default())
     };
-    let image = coordinator.context().image();
-    let mut topics = coordinator.topics(&image);
-    topics.retain(|name, (_, linked)| {
-        let is_copying = linked.state == TopicState::Copying && !linked.has_mixed_replicas;
-        is_copying && image.is_compacted_mirror(name) && epochs_in(&earlier.reading, name) != epochs_in(reading, name)
-    });
+    let epochs_in = |reading: &SourceReading, name: &String| -> Option<i64> {
+        reading.topics.get(name)?.partitions.iter().map(|it| it.map(|it| i64::from(it.leader_epoch))).sum()
+    };
+    let next_of = |name: &String, linked: &LinkedTopic| match (linked.copy_leaders, epochs_in(reading, name)?) {
+        (CopyLeaders::Unknown, now) => {
+            Some(CopyLeaders::Epochs(earlier.as_ref().and_then(|it| epochs_in(&it.reading, name)).unwrap_or(now)))
+        }
+        (CopyLeaders::Epochs(first), now) if first != now => Some(CopyLeaders::Changed),
+        (CopyLeaders::Epochs(_), _) => stored.topic(name, linked).map(|_| CopyLeaders::Settled),
+        (CopyLeaders::Changed | CopyLeaders::Settled, _) => None,
+    };
 
-    let updates = topics.iter().map(|(name, (_, linked))| LinkUpdate::NoteMixedReplicas(version_of(name, linked)));
-    coordinator.update(updates.collect()).await
+    let (context, image) = (coordinator.context(), coordinator.context().image());
+    let mut changes = Vec::new();
+    for (name, (topic, linked)) in coordinator.topics(&image).iter().filter(|(name, _)| image.is_compacted_mirror(name))
+    {
+        changes.extend(next_of(name, linked).map(|next| (topic.id, version_of(name, linked), next)));
+    }
+
+    // A topic whose state has just changed refuses its update, and gets it again after the next reading.
+    let updates = changes.iter().map(|(_, topic, next)| LinkUpdate::NoteCopyLeaders(topic.clone(), *next));
+    context.update(coordinator.name(), coordinator.link.version, updates.collect()).await?;
+    let has_all = |image: &Image| {
+        changes.iter().all(|(id, topic, next)| {
+            image.operations.linked_topic(*id).is_none_or(|it| it.copy_leaders == *next || it.version != topic.version)
+        })
+    };
+    context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
 }
 
 /// Gives up the groups that the source has lost, once their offsets have expired here too. Each call looks at some.

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GroupState, LinkSettings, SourceCluster, StopReason, Truncation};
+use super::{CopyLeaders, GroupState, LinkSettings, SourceCluster, StopReason, Truncation};
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -113,8 +113,7 @@ pub enum LinkUpdate {
     /// The source's registry has skipped the schema ids up to this one.
     RaiseSchemaIdFloor(i32),
     NoteCaughtUp(TopicVersion),
-    /// See [`super::LinkedTopic::has_mixed_replicas`].
-    NoteMixedReplicas(TopicVersion),
+    NoteCopyLeaders(TopicVersion, CopyLeaders),
     /// The source's leader epoch of the last batch in some partitions of a mirror.
     NoteSourceEpochs {
         topic: TopicVersion,

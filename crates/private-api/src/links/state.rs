@@ -150,9 +150,8 @@ pub struct LinkedTopic {
     /// Whether `verify --deep` has found no difference since the copy.
     #[serde(default)]
     pub is_verified: bool,
-    /// Whether the copy of a compacted topic has had several leaders at the source, and has not been verified since.
     #[serde(default)]
-    pub has_mixed_replicas: bool,
+    pub copy_leaders: CopyLeaders,
     /// The oldest is first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_epochs: Vec<LostEpochs>,
@@ -172,6 +171,20 @@ pub enum TopicState {
     Drill,
     Promoted,
     Demoted,
+}
+
+/// Whether the source's leaders have changed during the copy of a compacted topic. Each of Kafka's replicas compacts by
+/// itself, so a new leader may lack the tombstones of values that the last one has sent.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyLeaders {
+    Unknown,
+    /// The sum of their leader epochs when the copy began.
+    Epochs(i64),
+    Changed,
+    /// The copy has ended with the same leaders, or has been verified.
+    #[default]
+    Settled,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -293,6 +306,12 @@ impl Link {
 }
 
 impl LinkedTopic {
+    /// Whether the copy may have missed tombstones, if the topic is compacted.
+    pub fn is_in_doubt(&self, link: &Link) -> bool {
+        let is_old_source = link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
+        is_old_source && !self.is_verified || self.copy_leaders == CopyLeaders::Changed
+    }
+
     /// Sends the clients of these leader epochs back, for so long.
     pub fn lose_epochs(&mut self, epochs: Range<i32>, now_ms: i64, for_ms: i64) {
         self.lost_epochs.retain(|lost| lost.until_ms > now_ms);

@@ -59,9 +59,9 @@ fn is_applied(change: &LinkChange, status: Option<&LinkStatus>) -> bool {
             link.phase == Phase::Demoted && settings.as_ref().is_none_or(|settings| link.settings == *settings)
         }
         LinkChange::UndoDemotion | LinkChange::Reverse { .. } => link.phase != Phase::Demoted,
-        LinkChange::NoteVerified(verified) => verified
-            .iter()
-            .all(|it| linked(&it.name).is_none_or(|linked| linked.is_verified && !linked.has_mixed_replicas)),
+        LinkChange::NoteVerified(verified) => {
+            verified.iter().all(|it| linked(&it.name).is_none_or(|linked| !linked.is_in_doubt(link)))
+        }
         LinkChange::Repair(repairs) => {
             repairs.iter().all(|it| linked(&it.topic.name).is_none_or(|linked| linked.version > it.topic.version))
         }

@@ -99,13 +99,11 @@ pub async fn verify(
 
 /// Allows the promotion of compacted mirrors whose source may have removed tombstones during their first copy.
 async fn note_verified(session: &Session, status: &LinkStatus, names: &[String]) -> Result<(), Error> {
-    let is_old_source = status.link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
     let is_awaited = |topic: &&TopicStatus| {
         let is_compared = names.is_empty() || names.contains(&topic.name);
-        let is_in_doubt = is_old_source && !topic.linked.is_verified || topic.linked.has_mixed_replicas;
 
         // A topic that appears later is a mirror from its first batch on, and only the recovery point shows that it has all.
-        is_compared && is_in_doubt && topic.is_in_point
+        is_compared && topic.linked.is_in_doubt(&status.link) && topic.is_in_point
     };
     let version_of = |topic: &TopicStatus| TopicVersion { name: topic.name.clone(), version: topic.linked.version };
     let topics: Vec<_> = status.topics.iter().filter(is_awaited).map(version_of).collect();

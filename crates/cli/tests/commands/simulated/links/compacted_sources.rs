@@ -232,7 +232,8 @@ fn a_first_copy_that_has_had_two_leaders_at_kafka_needs_a_deep_verification() {
         link_to_kafka(&new, false, Some(20)).await;
         new.sleep(10).await;
         restart(&old).await;
-        new.sleep(20).await;
+
+        // A change of the link begins a new coordinator, which has not seen the earlier leader.
         new.ok("link alter dr --no-rate").await;
         new.catch_up().await;
 
