@@ -445,8 +445,11 @@ impl Operator {
             .await
             .unwrap_or_else(|output| output);
         self.note("command: partition elect --unclean, as health has advised", format!("{command}\n{output}"));
-        within!(self, EFFECT_MAX, self.client.check_leaders().await)
-            .map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
+
+        // A pass over slow brokers takes seconds, in which a move may change a leader.
+        let Err(missed) = within!(self, EFFECT_MAX, self.client.check_leaders().await) else { return Ok(()) };
+        let checked = self.client.check_leaders_of(|place| missed.contains(place)).await;
+        checked.map_err(|leaderless| self.failure("no leader after the command", &names(&leaderless)))
     }
 
     /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.

@@ -160,8 +160,17 @@ impl Client {
 
     /// Checks that every partition has a working leader. The error lists those without one.
     pub async fn check_leaders(&mut self) -> Result<(), Vec<PartitionName>> {
+        self.check_leaders_of(|_| true).await
+    }
+
+    pub async fn check_leaders_of(
+        &mut self,
+        is_wanted: impl Fn(&PartitionName) -> bool,
+    ) -> Result<(), Vec<PartitionName>> {
         let broker = self.any_broker();
-        let (places, partitions) = self.all_partitions(broker).await;
+        let (mut places, partitions) = self.all_partitions(broker).await;
+        places.retain(is_wanted);
+
         let mut leaderless = Vec::new();
         for place in places {
             let leader = partitions.get(&place).map_or(-1, |partition| partition.leader_id);
