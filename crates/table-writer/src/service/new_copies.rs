@@ -17,7 +17,7 @@ pub(super) struct NewCopy {
     pub id: PartitionId,
     position: Position,
     ends: PartitionEnds,
-    /// Where a reversal or a repair has found the clusters to differ. Without that, only the table's last batch can be compared.
+    /// Where a reversal has found the lost tail to begin. Without that, only the table's last batch can be compared.
     diverging_offset: Option<Offset>,
     /// Whether the mirror is known to have caught up with its source.
     is_complete: bool,
@@ -42,20 +42,25 @@ impl NewCopy {
             return Break(None);
         };
 
-        // A link's truncation counts only if no election or restore has lost records since.
-        let repaired = image.operations.link_repaired_end(id).filter(|it| it.epoch == partition.lossy_epoch.0);
-        let reversal =
-            image.operations.link_divergence(id).filter(|it| it.epoch.saturating_add(1) == partition.lossy_epoch.0);
-        let diverging_offset = match reversal {
-            // An earlier change of sides may have replaced records below the reversal's offset.
-            Some(_) if linked.lost_epochs.iter().any(|lost| lost.epochs.contains(&epoch.0)) => None,
-            Some(reversal) => reversal.concerns(epoch.0).then_some(reversal.offset),
-            // A repair that copies all may have compared too little, so its offset counts only if the log ends there.
-            None => repaired.filter(|it| epoch.0 < it.epoch && it.equal_end <= kept_end.0).map(|it| it.equal_end),
-        };
+        // The records are new ones if the link has found the clusters to differ where the log was cut. The offset 0 also
+        // stands for an unknown one.
+        let repaired = image.operations.link_repaired_end(id);
+        if repaired.is_some_and(|it| epoch.0 < it.epoch && it.equal_end > 0 && it.equal_end == kept_end.0) {
+            return Continue(());
+        }
 
-        // The offset 0 also stands for an unknown one. A mirror gets back all else that it has lost.
-        let diverging_offset = diverging_offset.filter(|offset| *offset > 0).map(Offset);
+        // Otherwise only a reversal's offset is exact, unless another loss or change of sides has replaced records below it.
+        let is_last_loss = repaired.is_some_and(|it| it.epoch == partition.lossy_epoch.0);
+        let is_only_loss = is_last_loss && !linked.lost_epochs.iter().any(|lost| lost.epochs.contains(&epoch.0));
+        let reversal = image.operations.link_divergence(id).filter(|it| {
+            is_only_loss
+                && it.epoch.saturating_add(1) == partition.lossy_epoch.0
+                && it.concerns(epoch.0)
+                && it.offset > 0
+        });
+        let diverging_offset = reversal.map(|it| Offset(it.offset));
+
+        // A mirror gets back all else that it has lost.
         let may_return = linked.promotion.is_none() || kept_end.0 <= ends.log_start;
         if !diverging_offset.map_or(may_return, |offset| kept_end < offset) {
             return Continue(());
@@ -64,7 +69,7 @@ impl NewCopy {
         // After a restore or an unclean election, a mirror catches up without a change of its state.
         let is_complete = match linked.state {
             TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_) => false,
-            TopicState::Mirror => repaired.is_some(),
+            TopicState::Mirror => is_last_loss,
             TopicState::Drill | TopicState::Promoted | TopicState::Demoted => true,
         };
         Break(Some(NewCopy { id, position, ends, diverging_offset, is_complete }))

@@ -17,8 +17,13 @@ impl Run {
         let topic = self.topic();
         self.scenario.operator.note("reached: a claim leaves a log in conflict", topic);
         self.scenario.pause_clients().await?;
-        if self.scenario.operator.hosts.image().operations.restoring_topics().next().is_some() {
-            self.command(&format!("ottla topic restore {topic} --cancel --yes")).await?;
+
+        // The restore may end by itself just before the command.
+        let is_restoring =
+            |run: &Run| run.scenario.operator.hosts.image().operations.restoring_topics().next().is_some();
+        if is_restoring(self) {
+            let cancelled = self.command(&format!("ottla topic restore {topic} --cancel --yes")).await;
+            cancelled.or_else(|failure| if is_restoring(self) { Err(failure) } else { Ok(()) })?;
         }
 
         for place in self.places() {
