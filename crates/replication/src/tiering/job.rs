@@ -295,6 +295,7 @@ impl Job {
         let (partition, key) = (&self.source.partition, self.source.partition.tier_key());
         let high_watermark = self.source.log()?.high_watermark_learned();
         let log_end = self.source.log()?.ends().log_end;
+        let matched_before = partition.matched_epoch();
         let confirmed = self.tier.confirmed_end(key, &self.source, border).await;
         let head = self.tier.heads.cached(key).filter(|head| head.purpose == Purpose::Tiered);
         // What the bucket has deleted by a retention that has gone back is set aside first.
@@ -310,9 +311,10 @@ impl Job {
             return Err(TierError::Changed);
         }
 
-        // A link truncates the bucket before the logs.
+        // A link truncates the bucket before the logs. This log may also have been truncated while the head was read.
         let is_linked_follower = self.source.epoch.is_none() && partition.link_role() != LinkRole::Unlinked;
-        let may_be_truncated = is_linked_follower && partition.matched_epoch() != partition.leader_epoch();
+        let was_matched = [matched_before, partition.matched_epoch()] == [partition.leader_epoch(); 2];
+        let may_be_truncated = is_linked_follower && !was_matched;
         if matches!(confirmed, Err(TierError::Conflict(_))) && may_be_truncated {
             return Err(TierError::Changed);
         }

@@ -98,7 +98,7 @@ impl Consumer {
             return Ok(());
         }
         let lost_from = lost_tail_start(client, place)?;
-        if lost_from != Some(end) && diverging_offset(client, place) != Some(end) {
+        if lost_from != Some(end) && !diverging_offsets(client, place).contains(&end) {
             let details = format!(
                 "in {:?}, the epoch {leader_epoch} of {place} ends at {end}, below the position {position}, and a \
                  failover has lost the records from {lost_from:?} on",
@@ -123,8 +123,13 @@ fn lost_tail_start(client: &SiteClient, place: PartitionName) -> Result<Option<i
     Ok(promotion.filter(|it| it.is_failover).and(log.promotion_offset()).map(|offset| offset.0))
 }
 
-/// The offset at which a reversal has truncated a partition, so that the consumer may have read a lost tail there.
-fn diverging_offset(client: &SiteClient, place: PartitionName) -> Option<i64> {
+/// Where a reversal or a repair has found the clusters to differ. A repair cannot tell the consumers of the mirror from those
+/// of the source, and sends both back.
+fn diverging_offsets(client: &SiteClient, place: PartitionName) -> Vec<i64> {
     let image = client.hosts.image();
-    Some(image.operations.link_divergence((image.topics.by_name(place.0)?.id, place.1))?.offset)
+    let Some(id) = image.topics.by_name(place.0).map(|topic| (topic.id, place.1)) else { return Vec::new() };
+
+    let reversed = image.operations.link_divergence(id).map(|it| it.offset);
+    let repaired = image.operations.link_repaired_end(id).map(|it| it.equal_end);
+    reversed.into_iter().chain(repaired).collect()
 }
