@@ -103,12 +103,16 @@ impl<'a> LogClassifier<'a> {
 
 /// Returns the action for a log that is superseded by a newer one of the same partition in the same directory.
 fn fate_of_hidden(log: &FoundLog, newest: &FoundLog, replica: Option<&FoundLog>) -> StrayAction {
-    match replica.filter(|replica| log.is_copy && replica.log_end >= log.log_end) {
+    match replica.filter(|replica| replica.log_end >= log.log_end) {
+        // A crash may come before a future log is marked, and the move then begins another beside it.
+        Some(replica) if !log.is_copy && newest.is_copy && replica.directory != log.directory => {
+            StrayAction::Deleted("its replica is in another log directory")
+        }
         // A restarted move has two future logs until the new one is marked on disk.
-        Some(replica) if replica.directory == newest.directory || newest.is_copy => {
+        Some(replica) if log.is_copy && (replica.directory == newest.directory || newest.is_copy) => {
             StrayAction::Deleted("the copy was restarted")
         }
-        Some(_) => StrayAction::Copy,
-        None => StrayAction::Kept("the partition was created again without it"),
+        Some(_) if log.is_copy => StrayAction::Copy,
+        _ => StrayAction::Kept("the partition was created again without it"),
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
 use env::sim::{Host, Settings, World, simulate};
-use metadata::log_classifier::{FoundLog, LogClassifier};
+use metadata::log_classifier::{FoundLog, LogClassifier, StrayAction};
 use metadata::{Delta, MetadataVersion, Partition as Assignment, Update};
 use protocol::Uuid;
 use protocol::register_broker_record::RegisterBrokerRecord;
@@ -171,6 +171,25 @@ fn a_restarted_copy_is_not_judged_while_the_directory_of_its_replica_is_offline(
             |log_id| FoundLog { directory, log_id, topic_id: TOPIC, partition: 0, log_end: Offset(5), is_copy: true };
         let classifier = LogClassifier::new(&broker.image, NODE, [copy(1), copy(2)]);
         assert_eq!([classifier.fate(&copy(1)), classifier.fate(&copy(2))], [None, None]);
+    });
+}
+
+#[test]
+fn a_future_log_that_a_crash_has_left_unmarked_is_compared_with_its_replica() {
+    with_broker(|mut broker| {
+        let record = broker.assignment(&[NODE], 1, 0).to_record(TOPIC, 0, MetadataVersion::NEWEST);
+        broker.image.apply(record.into(), &mut Delta::default()).unwrap();
+        let log = |directory: usize, log_id, end, is_copy| {
+            let directory = broker.directories[directory].id();
+            FoundLog { directory, log_id, topic_id: TOPIC, partition: 0, log_end: Offset(end), is_copy }
+        };
+
+        for (end, is_compared) in [(5, true), (6, false)] {
+            let unmarked = log(1, 2, end, false);
+            let classifier =
+                LogClassifier::new(&broker.image, NODE, [log(0, 1, 5, false), unmarked, log(1, 3, 0, true)]);
+            assert_eq!(matches!(classifier.fate(&unmarked), Some(StrayAction::Deleted(_))), is_compared);
+        }
     });
 }
 
