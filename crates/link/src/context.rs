@@ -17,11 +17,9 @@ use env::Instant;
 use env::sync::Mutex;
 use metadata::{Image, TRANSACTION_STATE_TOPIC, Update};
 use private_api::Query;
-use private_api::admin_messages::{Operation, Request, Response};
+use private_api::admin_messages::{Operation, Response};
 use private_api::links::{LinkChange, LinkUpdate, RESERVED_PREFIX};
-use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use protocol::private_fields::ADMIN_MESSAGE;
-use protocol::{ErrorCode, TaggedField};
+use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch};
 use tokio::sync::Notify;
 
@@ -160,16 +158,11 @@ impl Context {
     }
 
     async fn ask_controller(&self, operation: Operation) -> Result<Vec<String>, String> {
-        let value = Request::Run(operation).to_json().into();
-        let unknown_tagged_fields = vec![TaggedField { tag: ADMIN_MESSAGE, value }];
-        let request = AlterPartitionReassignmentsRequest { unknown_tagged_fields, ..Default::default() };
+        let outcome = self.broker.controller_channel.run(controller_channel::Purpose::Links, operation).await;
+        let (code, response) = outcome.map_err(|error| format!("the active controller does not respond: {error}"))?;
+        check_code("the active controller", code)?;
 
-        let response = self.broker.controller_channel.call(controller_channel::Purpose::Links, &request).await;
-        let response = response.map_err(|error| format!("the active controller does not respond: {error}"))?;
-        check_code("the active controller", response.error_code)?;
-
-        let field = response.unknown_tagged_fields.iter().find(|field| field.tag == ADMIN_MESSAGE);
-        match field.and_then(|field| Response::from_json(&field.value).ok()) {
+        match response {
             Some(Response::Accepted(preview)) => Ok(preview.warnings),
             Some(Response::Refused { reasons, .. }) => Err(format!("the controller refuses: {}", reasons.join(" "))),
             _ => Err("the active controller runs a release without links".to_owned()),

@@ -9,8 +9,11 @@ use bytes::Bytes;
 use connections::{Address, Attempt, CallError, Connection, ConnectionOptions, Links, Versions};
 use env::Env;
 use network::connection::Close;
+use private_api::admin_messages::{self, Operation, Response};
+use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::envelope_request::EnvelopeRequest;
-use protocol::{ErrorCode, Message, Request, RequestFrame, View, decode_response_header};
+use protocol::private_fields::ADMIN_MESSAGE;
+use protocol::{ErrorCode, Message, Request, RequestFrame, TaggedField, View, decode_response_header};
 use record::BrokerId;
 use tokio::sync::Mutex;
 
@@ -51,7 +54,7 @@ pub enum Purpose {
     /// The requests behind `/health/restartable`, which wait for the heartbeats of other brokers.
     RestartVerdict,
     SchemaIds,
-    /// The updates of the coordinators of cluster links.
+    /// The updates of the coordinators of cluster links, and the notes of given-up offsets.
     Links,
 }
 
@@ -89,6 +92,17 @@ impl ControllerChannel {
         timeout: Duration,
     ) -> Result<R::Response, CallError> {
         self.call_at(purpose, request, R::KEY.stable_versions(), timeout.min(self.timeout)).await
+    }
+
+    /// Has the controller run one of Ottla's own operations. Returns the error code, and the response if it has one.
+    pub async fn run(&self, purpose: Purpose, operation: Operation) -> Result<(i16, Option<Response>), CallError> {
+        let value = admin_messages::Request::Run(operation).to_json().into();
+        let unknown_tagged_fields = vec![TaggedField { tag: ADMIN_MESSAGE, value }];
+        let request = AlterPartitionReassignmentsRequest { unknown_tagged_fields, ..Default::default() };
+        let response = self.call(purpose, &request).await?;
+
+        let field = response.unknown_tagged_fields.iter().find(|field| field.tag == ADMIN_MESSAGE);
+        Ok((response.error_code, field.and_then(|field| Response::from_json(&field.value).ok())))
     }
 
     /// Whether this node knows of an active controller. That controller may have died since.

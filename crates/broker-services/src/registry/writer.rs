@@ -11,9 +11,6 @@ use planted_bugs::planted;
 use private_api::admin_messages::{self, RegistryOperation, Response};
 use private_api::links::TopicState;
 use private_api::registry::{CallRegistry, RegistryResponse, WriteRegistry};
-use protocol::TaggedField;
-use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
-use protocol::private_fields::ADMIN_MESSAGE;
 use record::{BatchBuilder, BrokerId, HEADER_BYTES, Offset, Timestamp};
 use registry::{Decision, ErrorCode, Request, WriteConditions};
 use replication::Partition;
@@ -307,16 +304,14 @@ async fn reserve_ids(
 }
 
 async fn ask_controller(context: &RegistryContext, operation: RegistryOperation) -> Result<Response, Failure> {
-    let value = admin_messages::Request::Run(admin_messages::Operation::Registry(operation)).to_json().into();
-    let unknown_tagged_fields = vec![TaggedField { tag: ADMIN_MESSAGE, value }];
-    let request = AlterPartitionReassignmentsRequest { unknown_tagged_fields, ..Default::default() };
     let controller_error =
         |why: &dyn std::fmt::Display| format!("This write needs the active controller, which fails: {why}.");
-    let response = context.controller_channel.call(controller_channel::Purpose::SchemaIds, &request).await;
-    let response = response.map_err(|error| controller_error(&error))?;
-    let field = response.unknown_tagged_fields.iter().find(|field| field.tag == ADMIN_MESSAGE);
-    let error = protocol::ErrorCode::from_code(response.error_code).unwrap_or(protocol::ErrorCode::UnknownServerError);
-    match field.and_then(|field| Response::from_json(&field.value).ok()) {
+    let operation = admin_messages::Operation::Registry(operation);
+    let outcome = context.controller_channel.run(controller_channel::Purpose::SchemaIds, operation).await;
+    let (code, response) = outcome.map_err(|error| controller_error(&error))?;
+
+    let error = protocol::ErrorCode::from_code(code).unwrap_or(protocol::ErrorCode::UnknownServerError);
+    match response {
         _ if error.is_retriable() => Err(controller_error(&error.name()).into()),
         Some(Response::Refused { reasons, is_retriable: true }) => Err(reasons.join(" ").into()),
         Some(Response::Refused { reasons, .. }) if !error.is_error() => {
