@@ -185,7 +185,14 @@ async fn rebuild_head(job: &mut Job, uploader: &mut Uploader) -> Result<String, 
         TierError::Source(reason) => ResolveError::Refused(format!("The head is not rebuilt. {reason}")),
         error => error.into(),
     });
-    let Some(RebuiltHead { head, damaged_copy }) = rebuilt? else { return Ok(INTACT.to_owned()) };
+    let Some(RebuiltHead { mut head, damaged_copy }) = rebuilt? else { return Ok(INTACT.to_owned()) };
+
+    // Only the lost head said that a link has discarded the last objects.
+    let log = job.source.log()?.clone();
+    if head.last_batch.is_some_and(|last| log.truncation_missed_by(last.epoch, last.end).is_some()) {
+        head = Box::pin(uploader.discard_tail(&job.source)).await?;
+    }
+
     let mut done = match head.entries.is_empty() {
         true => "The new head is empty, and the log is uploaded again.".to_owned(),
         false => format!("The new head has the offsets {} to {}.", head.log_start, head.tiered_end.0 - 1),

@@ -18,6 +18,15 @@ impl Uploader {
     /// Does `ottla tier resolve --keep log`. Afterwards the log fits, and the partition's start must follow the returned
     /// head's: if the bucket's records do not lead up to the local start, all are discarded and that is the new start.
     pub async fn keep_log(&mut self, source: &dyn Source) -> Result<Arc<Head>, TierError> {
+        Box::pin(self.fit_to_log(source, true)).await
+    }
+
+    /// Like [`Self::keep_log`], but leaves the conflict if the partition would lose records that only the bucket has.
+    pub async fn discard_tail(&mut self, source: &dyn Source) -> Result<Arc<Head>, TierError> {
+        Box::pin(self.fit_to_log(source, false)).await
+    }
+
+    async fn fit_to_log(&mut self, source: &dyn Source, may_raise_start: bool) -> Result<Arc<Head>, TierError> {
         let (tier, key, log) = (self.writer.tier.clone(), self.writer.key, source.facts()?);
         let mut edit = self.writer.edit().await?;
         if matches!(self.fit(&mut edit.head, source, &log).await?, Fit::Fits | Fit::CompactedDifferently) {
@@ -42,8 +51,10 @@ impl Uploader {
             let aborted = source.aborted(border..border.next())?;
             let state = copy::rebuild_state(source, &log, border).await?;
             Box::pin(self.discard_from(&mut edit, border, &aborted, state)).await?;
-        } else {
+        } else if may_raise_start || log.start == log.local_start {
             self.discard_in_conflict(&mut edit, &log).await?;
+        } else {
+            return self.writer.claim().await;
         }
         self.commit(edit, source, &log).await
     }
