@@ -4,7 +4,7 @@ use std::time::Duration;
 use client::Session;
 use client::admin::links::reversal::{self, Demotion};
 use client::admin::links::{self, changes};
-use private_api::links::{LinkChange, LinkStatus, Phase};
+use private_api::links::{LinkChange, LinkSettings, LinkStatus, Phase};
 
 use super::ChangeDialog;
 use super::repair::{is_truncating, show_plan};
@@ -34,23 +34,8 @@ pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDi
         return await_truncations(session, dialog).await.map(|()| !dialog.args.dry_run);
     }
 
-    // An earlier demotion keeps its own patterns.
-    let is_demoted = phase == Some(Phase::Demoted);
-    let demote = LinkChange::Demote { settings: (!is_demoted).then(|| side.settings.clone()), rebootstraps: false };
-    let demotion = if is_demoted {
-        if changes::await_propagation(session, name, &demote).await {
-            Demotion::Confirmed
-        } else {
-            Demotion::Unconfirmed
-        }
-    } else if dialog.args.dry_run {
-        dialog.preview(session, &demote).await?;
-        Demotion::NotMade
-    } else {
-        let is_confirmed = dialog.make(session, &demote).await?;
-        dialog.note("The former source is demoted, so its topics refuse records.")?;
-        if is_confirmed { Demotion::Confirmed } else { Demotion::Unconfirmed }
-    };
+    let demoted = local.map(|status| status.link).filter(|link| link.phase == Phase::Demoted);
+    let demotion = demote(session, demoted.map(|link| link.settings), &side.settings, dialog).await?;
 
     let local = links::stored(session, name).await?;
     let plan = reversal::plan(session, local.as_ref(), &side, demotion).await?;
@@ -63,6 +48,34 @@ pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDi
     }
     dialog.make(session, &plan.change).await?;
     await_truncations(session, dialog).await.map(|()| true)
+}
+
+/// Gives this side the settings of the `other`. An `earlier` demotion keeps only its own patterns.
+async fn demote(
+    session: &Session,
+    earlier: Option<LinkSettings>,
+    other: &LinkSettings,
+    dialog: &mut ChangeDialog<'_>,
+) -> Result<Demotion, Failure> {
+    let LinkSettings { topics, groups, .. } = earlier.as_ref().unwrap_or(other).clone();
+    let settings = LinkSettings { topics, groups, ..other.clone() };
+    let change_to = |settings| LinkChange::Demote { settings, rebootstraps: false };
+
+    let is_confirmed = match earlier {
+        Some(earlier) if earlier == settings || dialog.args.dry_run => {
+            changes::await_propagation(session, dialog.name, &change_to(None)).await
+        }
+        None if dialog.args.dry_run => {
+            dialog.preview(session, &change_to(Some(settings))).await?;
+            return Ok(Demotion::NotMade);
+        }
+        _ => {
+            let is_confirmed = dialog.make(session, &change_to(Some(settings))).await?;
+            dialog.note("The former source is demoted, so its topics refuse records.")?;
+            is_confirmed
+        }
+    };
+    Ok(if is_confirmed { Demotion::Confirmed } else { Demotion::Unconfirmed })
 }
 
 async fn await_truncations(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
