@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use record::ProducerId;
@@ -22,9 +23,11 @@ impl ProducerIds {
     }
 
     /// Returns the next producer id, and requests a new block from the controller if necessary.
-    pub async fn next(&self, broker_id: i32, broker_epoch: i64) -> Result<ProducerId, ErrorCode> {
+    pub async fn next(&self, image: &Image, broker_id: i32, broker_epoch: i64) -> Result<ProducerId, ErrorCode> {
         let mut block = self.block.lock().await;
-        if block.is_empty() {
+
+        // The source of a cluster link may use the ids of a block from before the link.
+        if block.is_empty() || block.start < image.operations.producer_ids_end_before_links().0 {
             let request = AllocateProducerIdsRequest { broker_id, broker_epoch, ..Default::default() };
             // COORDINATOR_LOAD_IN_PROGRESS makes the client retry, as in Kafka.
             let response = self.controller.call(Purpose::ProducerIds, &request).await;

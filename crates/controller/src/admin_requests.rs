@@ -203,6 +203,7 @@ pub fn decide(
         }
         Operation::ClaimBucket | Operation::Topic(_) => Decision::nothing(bucket_state::refusal_without_store(state)),
         Operation::Link { name, change } => links::decide(state, name, change),
+        Operation::NoteGiveUp { topic_id } => links::note_give_up(state, topic_id),
         Operation::Registry(operation) => schema_registry::decide(state, operation),
     };
     if is_preview { Decision::nothing(decision.response) } else { decision }

@@ -79,10 +79,10 @@ impl Check {
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
-        if let Err(text) = self.source.check_no_hidden_topic(settings, &reading).await {
+        if let Err(text) = self.source.check_no_hidden_name(settings, &reading).await {
             self.note(Severity::Error, text);
         }
-        let sizes = self.source.topic_sizes().await;
+        let sizes = self.source.topic_sizes().await?;
         let size_of = |sizes: BTreeMap<String, u64>| {
             reading.topics.keys().filter_map(|it| sizes.get(it)).fold(0, |sum: u64, it| sum.saturating_add(*it))
         };
@@ -142,9 +142,10 @@ impl Check {
 
     fn check_names(&mut self, reading: &SourceReading) {
         let image = self.source.context.image();
+        let link = Some(&self.source.name).filter(|name| image.operations.link(name).is_some());
         let mut obstacles: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
         for (name, found) in &reading.topics {
-            let is_own = image.linked_topic_by_name(name).is_some_and(|(_, linked)| linked.link == self.source.name);
+            let is_own = image.linked_topic_by_name(name).is_some_and(|(_, linked)| Some(&linked.link) == link);
             if let Some(reason) = obstacle_to_mirror(&image, name, found).filter(|_| !is_own) {
                 obstacles.entry(reason).or_default().push(name);
             }
@@ -355,7 +356,12 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
     (query.topics, query.groups) = (settings.topics.clone(), settings.groups.clone());
     let reading = source.ask(&query).await?.map_err(|failure| failure.message)?;
     check_nothing_hidden(&source, &settings, &reading).await?;
-    if promotion_order(&context.image(), &reading).is_some_and(Ordering::is_gt) {
+    let has_own_promotion = context.image().topics_of_link(name).any(|(_, linked)| linked.promotion.is_some());
+    let was_never_promoted = reading.link.is_none() && reading.topics.values().all(|it| it.promotion.is_none());
+    if was_never_promoted && !has_own_promotion {
+        return Err(format!("the other cluster has no link {name}, and has promoted none of its topics"));
+    }
+    if was_never_promoted || promotion_order(&context.image(), &reading).is_some_and(Ordering::is_gt) {
         return Err(format!(
             "this cluster was promoted after the other one, and has the current records; run `ottla link reverse {name}` on the other cluster"
         ));

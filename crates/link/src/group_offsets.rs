@@ -5,7 +5,9 @@ use broker_services::error_codes;
 use coordinator::group::{Caller, GroupRequest, VisibleTopics};
 use coordinator::transaction::{Partitions, Producer};
 use metadata::{GROUP_METADATA_TOPIC, Image};
-use private_api::links::{CommitLinkOffsets, GroupOffsets, GroupState, ReadLinkOffsets};
+use private_api::links::{
+    CommitLinkOffsets, GroupOffsets, GroupState, LinkedTopic, Phase, RESERVED_PREFIX, ReadLinkOffsets, TopicState,
+};
 use protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -33,10 +35,21 @@ pub(crate) async fn read(context: &Context, query: ReadLinkOffsets) -> Result<Ve
 /// A group without members and offsets counts as missing.
 async fn read_group(context: &Context, id: &str) -> Result<Option<GroupOffsets>, String> {
     let groups = &context.broker.groups;
-    let group = OffsetFetchRequestGroup { group_id: id.to_owned(), topics: None, ..Default::default() };
-    let request = GroupRequest::OffsetFetch { group, require_stable: true };
-    let fetched =
-        groups.request(id, &caller(OFFSET_FETCH_VERSION), request).await.into_offset_fetch(OFFSET_FETCH_VERSION);
+    let fetch = async |require_stable| {
+        let group = OffsetFetchRequestGroup { group_id: id.to_owned(), topics: None, ..Default::default() };
+        let request = GroupRequest::OffsetFetch { group, require_stable };
+        groups.request(id, &caller(OFFSET_FETCH_VERSION), request).await.into_offset_fetch(OFFSET_FETCH_VERSION)
+    };
+
+    // An application with exactly-once has pending offsets most of the time.
+    let mut fetched = fetch(true).await;
+    let is_unstable = |code: i16| code == ErrorCode::UnstableOffsetCommit.code();
+    let unstable = fetched.topics.iter().filter(|topic| topic.partitions.iter().any(|it| is_unstable(it.error_code)));
+    let unstable: Vec<&String> = unstable.map(|topic| &topic.name).collect();
+    if !unstable.is_empty() && !unstable.iter().any(|topic| must_be_stable(&context.image(), id, topic)) {
+        fetched = fetch(false).await;
+    }
+
     if fetched.error_code == ErrorCode::GroupIdNotFound.code() {
         return Ok(None);
     }
@@ -49,6 +62,20 @@ async fn read_group(context: &Context, id: &str) -> Result<Option<GroupOffsets>,
     let offsets = collect_offsets(rows);
     let has_members = groups.summary(id).is_ok_and(|summary| summary.members > 0);
     Ok((has_members || !offsets.is_empty()).then_some(offsets))
+}
+
+/// Whether the link may replace the group's offsets in this topic.
+fn must_be_stable(image: &Image, id: &str, topic: &str) -> bool {
+    let operations = &image.operations;
+    let is_truncated = |linked: LinkedTopic| match linked.state {
+        TopicState::Truncating(_) => true,
+        TopicState::Promoted => false,
+        _ => operations.link(&linked.link).is_some_and(|link| link.phase == Phase::StoppingDrill),
+    };
+
+    id.starts_with(RESERVED_PREFIX)
+        || operations.linked_group(id).is_some_and(|group| group.state != GroupState::Promoted)
+        || image.linked_topic_by_name(topic).is_some_and(|(_, linked)| is_truncated(linked))
 }
 
 pub(crate) async fn commit(context: &Context, query: CommitLinkOffsets) -> Result<(), String> {

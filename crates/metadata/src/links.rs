@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use private_api::links::{
     Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, RepairedEnd,
-    TopicState, Truncation,
+    TopicState, Truncation, VerificationCause,
 };
 use protocol::config_record::ConfigRecord;
-use record::TopicId;
+use record::{ProducerId, TopicId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -28,6 +28,9 @@ const REPAIRED: &str = "link.repaired.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
+const SHARED_PRODUCER_IDS: &str = "link.shared-producer-ids";
+/// It lacks the prefix, since a cluster without links has such entries too.
+const GIVEN_UP: &str = "given-up.";
 /// How many partitions share an entry.
 const RUN: i32 = 64;
 
@@ -70,8 +73,10 @@ impl OperationState {
         json.is_some_and(|json| serde_json::from_str::<Option<String>>(json).is_ok_and(|id| id.as_ref() == source_id))
     }
 
-    pub fn forget_deleted_promoted(&self, link: &str) -> Vec<ConfigRecord> {
-        self.deletions(&format!("{DELETED}{link}."))
+    pub fn forget_deleted_promoted(&self, link: &str, is_forgotten: impl Fn(&str) -> bool) -> Vec<ConfigRecord> {
+        let prefix = format!("{DELETED}{link}.");
+        let topics = self.with_prefix(&prefix).map(|(topic, _)| topic).filter(|topic| is_forgotten(topic));
+        topics.map(|topic| Self::record(&format!("{prefix}{topic}"), None)).collect()
     }
 
     /// What the partition's leader must remove before it leads.
@@ -135,6 +140,27 @@ impl OperationState {
         self.get(RETENTION_START)?.parse().ok()
     }
 
+    /// The end of the producer ids from before this cluster's first link. A producer that has come from a source may have one
+    /// of those too.
+    pub fn shared_producer_ids_end(&self) -> Option<ProducerId> {
+        self.get(SHARED_PRODUCER_IDS)?.parse().ok().map(ProducerId)
+    }
+
+    pub fn producer_ids_end_before_links(&self) -> ProducerId {
+        let of_links = self.links().map(|(_, link)| ProducerId(link.local_producer_ids_end));
+        of_links.chain(self.shared_producer_ids_end()).max().unwrap_or(ProducerId(0))
+    }
+
+    /// Whether the topic may have empty batches in the place of lost records. Another cluster may have those, which
+    /// matters once the topic is its mirror.
+    pub fn has_given_up_offsets(&self, topic: TopicId) -> bool {
+        self.get(&format!("{GIVEN_UP}{topic}")).is_some()
+    }
+
+    pub fn forget_given_up_offsets(&self, topic: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{GIVEN_UP}{topic}"))
+    }
+
     /// The groups that demoted links hold.
     pub fn demoted_groups(&self) -> Vec<Selection> {
         let demoted = self.links().filter(|(_, link)| link.phase == Phase::Demoted);
@@ -189,9 +215,14 @@ impl Image {
         Some((topic, self.operations.linked_topic(topic.id)?))
     }
 
-    /// Whether the first copy of a mirror may have missed tombstones or abort markers, which only `verify --deep` finds.
-    pub fn needs_verification(&self, link: &Link, topic: &str, linked: &LinkedTopic) -> bool {
-        linked.is_in_doubt(link) && linked.state == TopicState::Mirror && self.is_compacted_mirror(topic)
+    /// Why a mirror may differ from its source in a way that only `verify --deep` finds.
+    pub fn needs_verification(&self, link: &Link, topic: &Topic, linked: &LinkedTopic) -> Option<VerificationCause> {
+        let first_copy = (linked.has_unsafe_copy(link) && self.is_compacted_mirror(&topic.name))
+            .then_some(VerificationCause::Tombstones);
+        let given_up = self.operations.has_given_up_offsets(topic.id).then_some(VerificationCause::GivenUpOffsets);
+        let noted = linked.unverified.map(|unverified| unverified.cause);
+
+        first_copy.max(given_up).max(noted).filter(|_| linked.state == TopicState::Mirror)
     }
 
     /// A mirror has its source's effective policy as a config of its own.
@@ -266,6 +297,14 @@ fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<
 
 pub fn retention_start_record(start_ms: i64) -> ConfigRecord {
     json_record(RETENTION_START, Some(&start_ms))
+}
+
+pub fn shared_producer_ids_record(end: ProducerId) -> ConfigRecord {
+    json_record(SHARED_PRODUCER_IDS, Some(&end.0))
+}
+
+pub fn given_up_record(topic: TopicId) -> ConfigRecord {
+    json_record(&format!("{GIVEN_UP}{topic}"), Some(&true))
 }
 
 pub fn rebootstrap_record(until_ms: Option<i64>) -> ConfigRecord {

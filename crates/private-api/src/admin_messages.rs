@@ -91,6 +91,10 @@ pub enum Operation {
         name: String,
         change: Box<LinkChange>,
     },
+    /// A broker is about to give up offsets of the topic with this id. It sends this itself.
+    NoteGiveUp {
+        topic_id: String,
+    },
 }
 
 /// The highest schema id of each context. The default context is `.`.

@@ -32,8 +32,9 @@ pub struct TransactionContext {
 
 impl TransactionContext {
     pub(super) async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
-        let epoch = self.controller.image().brokers.find(self.node_id).map_or(-1, |broker| broker.epoch);
-        self.producer_ids.next(self.node_id.0, epoch).await
+        let image = self.controller.image();
+        let epoch = image.brokers.find(self.node_id).map_or(-1, |broker| broker.epoch);
+        self.producer_ids.next(&image, self.node_id.0, epoch).await
     }
 }
 

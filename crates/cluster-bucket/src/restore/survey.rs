@@ -153,6 +153,9 @@ impl Survey {
         }
         topic.set_rules(&rules, metadata);
 
+        if salvages.iter().any(|it| !it.holes().is_empty() || it.may_have_wrong_keys()) {
+            metadata.apply(metadata::links::given_up_record(topic.id));
+        }
         for salvage in salvages {
             let retained_start = retained_start(&salvage, &rules, options.now_ms);
             self.add(&mut topic.restored, salvage, retained_start);

@@ -140,8 +140,9 @@ impl<'a> ChangeDraft<'a> {
         self.records.push(group_record(id, group.as_ref()));
     }
 
-    pub fn forget_deleted_promoted(&mut self) {
-        self.image().operations.forget_deleted_promoted(self.name).into_iter().for_each(|it| self.records.push(it));
+    pub fn forget_deleted_promoted(&mut self, is_forgotten: impl Fn(&str) -> bool) {
+        let records = self.image().operations.forget_deleted_promoted(self.name, is_forgotten);
+        records.into_iter().for_each(|record| self.records.push(record));
     }
 
     pub fn end_rebootstrap(&mut self) {

@@ -58,6 +58,8 @@ pub(super) fn demote(
             earlier_delete_retention: None,
             is_verified: false,
             copy_leaders: CopyLeaders::Settled,
+            unverified: earlier.as_ref().and_then(|linked| linked.unverified),
+            past_drills: earlier.as_ref().map(|linked| linked.past_drills.clone()).unwrap_or_default(),
             lost_epochs: earlier.as_ref().map(|linked| linked.lost_epochs.clone()).unwrap_or_default(),
             promotion: earlier.and_then(|linked| linked.promotion),
         };
@@ -138,7 +140,10 @@ pub(super) fn reverse(
     for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
         let text = "The other cluster has not promoted a mirror of it.".to_owned();
         let state = TopicState::Stopped(StopReason { text, needs_new_copy: true });
-        draft.set_topic(topic.id, LinkedTopic { state, promotion: None, ..linked });
+
+        // A topic that the other cluster creates under this name is another one.
+        let source_id = Some(topic.id.to_string());
+        draft.set_topic(topic.id, LinkedTopic { state, source_id, promotion: None, ..linked });
     }
 
     draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));

@@ -47,6 +47,8 @@ pub fn check_registration<'a>(
 /// Removes the state of a topic that is being deleted. Its link must not mirror a promoted one again, since the source's
 /// records are stale.
 pub fn forget_topic(draft: &mut ImageDraft, id: TopicId) {
+    draft.image().operations.forget_given_up_offsets(id).into_iter().for_each(|record| draft.push(record));
+
     let image = draft.image();
     if let Some((topic, linked)) = image.topics.by_id(id).zip(image.operations.linked_topic(id)) {
         if linked.state == TopicState::Promoted && image.operations.link(&linked.link).is_some() {

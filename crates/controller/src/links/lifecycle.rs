@@ -1,11 +1,11 @@
 //! Creates, alters, pauses, repairs and deletes a link.
 use env::collections::Collect;
-use metadata::links::{Selection, link_record, retention_start_record, topic_record};
+use metadata::links::{Selection, link_record, retention_start_record, shared_producer_ids_record, topic_record};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
     COPIED_CONFIGS, CopyLeaders, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd,
-    SourceCluster, TopicRepair, TopicState, TopicVersion, Truncation, TruncationPurpose,
+    SourceCluster, TopicRepair, TopicState, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -36,6 +36,14 @@ pub(super) fn create(
     }
 
     check_new(draft, settings)?;
+
+    // What a deleted link of this name has promoted are local topics to this one, which it mirrors once they are deleted.
+    for (topic, linked) in draft.topics() {
+        draft.records.push(topic_record(topic.id, Some(&LinkedTopic { link: String::new(), ..linked })));
+    }
+    if draft.image().operations.shared_producer_ids_end().is_none() {
+        draft.records.push(shared_producer_ids_record(draft.state.image.next_producer_id));
+    }
     begin_mirroring(draft, Link { settings: settings.clone(), ..Link::default() }, source)
 }
 
@@ -59,7 +67,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     let local_producer_ids_end = draft.state.image.next_producer_id.value();
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
-    draft.forget_deleted_promoted();
+    draft.forget_deleted_promoted(|_| true);
     draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {
         source: Some(source.clone()),
@@ -115,6 +123,7 @@ pub(super) fn alter(draft: &mut ChangeDraft<'_>, settings: &LinkSettings, delete
     }
 
     let has_listed_topics = link.has_listed_topics && link.settings.topics == settings.topics;
+    draft.forget_deleted_promoted(|name| !topics.has_topic(name));
     draft.set_link(Link { settings: settings.clone(), has_listed_topics, ..link });
     Ok(())
 }
@@ -144,7 +153,7 @@ pub(super) fn delete(draft: &mut ChangeDraft<'_>, deletes_mirrors: bool) -> Resu
         draft.records.push(retention_start_record(start_ms));
     }
     draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
-    draft.forget_deleted_promoted();
+    draft.forget_deleted_promoted(|_| true);
     draft.records.push(link_record(draft.name, None));
     if !draft.image().operations.has_links() {
         draft.end_rebootstrap();
@@ -193,7 +202,7 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
         let (topic, mut linked) = draft.topic(&repair.topic)?;
 
         // A running mirror may lack a tombstone, which only a new copy brings.
-        if !(matches!(linked.state, TopicState::Stopped(_)) || is_new_copy(repair) && linked.state.is_fetched()) {
+        if !(matches!(linked.state, TopicState::Stopped(_)) || repair.copies_again && linked.state.is_fetched()) {
             return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
         }
 
@@ -212,22 +221,6 @@ pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Re
     Ok(())
 }
 
-pub(super) fn note_verified(draft: &mut ChangeDraft<'_>, topics: &[TopicVersion]) -> Result<(), String> {
-    for wanted in topics {
-        // The state is unchanged, and so is its version.
-        let (topic, linked) = draft.topic(wanted)?;
-        draft.records.push(topic_record(
-            topic.id,
-            Some(&LinkedTopic { is_verified: true, copy_leaders: CopyLeaders::Settled, ..linked }),
-        ));
-    }
-    Ok(())
-}
-
-fn is_new_copy(repair: &TopicRepair) -> bool {
-    !repair.truncations.is_empty() && repair.truncations.values().all(|it| *it == Truncation::To(0))
-}
-
 pub(super) fn mirror_again(
     draft: &mut ChangeDraft<'_>,
     topic: &Topic,
@@ -236,19 +229,23 @@ pub(super) fn mirror_again(
 ) -> Result<(), String> {
     let linked = LinkedTopic {
         copy_id: draft.version(),
-        since_ms: repair.since_ms,
+        since_ms: if repair.copies_again { draft.state.wall_ms } else { repair.since_ms },
         source_id: repair.source_id.clone(),
         source_epoch: repair.source_epoch.max(linked.source_epoch),
         is_limited: repair.is_limited,
-        has_skipped_start: repair.skips_start || linked.has_skipped_start && !is_new_copy(repair),
+        has_skipped_start: repair.skips_start || linked.has_skipped_start && !repair.copies_again,
         is_verified: false,
         copy_leaders: match linked.copy_leaders {
-            kept @ (CopyLeaders::Epochs(_) | CopyLeaders::Changed) if !is_new_copy(repair) => kept,
+            kept @ (CopyLeaders::Epochs(_) | CopyLeaders::Changed) if !repair.copies_again => kept,
             _ => CopyLeaders::Unknown,
         },
+        unverified: linked.unverified.filter(|_| !repair.copies_again),
         promotion: None,
         ..linked
     };
+    if repair.copies_again {
+        draft.image().operations.forget_given_up_offsets(topic.id).into_iter().for_each(|it| draft.records.push(it));
+    }
 
     let until_ms = if repair.promotion.is_none() { draft.state.wall_ms + REPAIRED_EPOCHS_MS } else { 0 };
     let end_at = |equal_end| RepairedEnd { equal_end, epoch: next_epoch(topic), until_ms };

@@ -9,13 +9,15 @@ mod promotion;
 #[cfg(test)]
 mod tests;
 mod updates;
+mod verification;
 
 use private_api::admin_messages::{Preview, Response};
-use private_api::links::{LinkChange, check_link_name};
+use private_api::links::{LinkChange, VerificationCause, check_link_name};
 
 use self::change_draft::ChangeDraft;
 pub(crate) use self::change_draft::highest_epoch;
 pub use self::guards::{check_config, check_not_linked, check_registration, forget_topic};
+pub use self::verification::note_give_up;
 use crate::admin_refusals::refused;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
@@ -40,7 +42,10 @@ fn apply(draft: &mut ChangeDraft<'_>, change: &LinkChange) -> Result<(), String>
         LinkChange::Resume => lifecycle::set_paused(draft, false),
         LinkChange::Delete { deletes_mirrors } => lifecycle::delete(draft, *deletes_mirrors),
         LinkChange::Repair(topics) => lifecycle::repair(draft, topics),
-        LinkChange::NoteVerified(topics) => lifecycle::note_verified(draft, topics),
+        LinkChange::NoteVerified(topics) => verification::note_verified(draft, topics),
+        LinkChange::NoteDifferent(topics) => {
+            topics.iter().try_for_each(|it| verification::note_unverified(draft, it, VerificationCause::Difference))
+        }
         LinkChange::Promote { topics, groups, is_whole } => promotion::promote(draft, topics, groups, *is_whole),
         LinkChange::FailOver { keeps_latest } => promotion::begin_failover(draft, *keeps_latest),
         LinkChange::StartDrill => promotion::start_drill(draft),

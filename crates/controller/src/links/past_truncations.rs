@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use metadata::Topic;
 use metadata::links::past_truncation_records;
-use private_api::links::{PastTruncation, TruncationPurpose};
+use private_api::links::{LinkedTopic, PastDrill, PastTruncation, TruncationPurpose};
 
-use super::change_draft::ChangeDraft;
+use super::change_draft::{ChangeDraft, next_epoch};
 
 /// This many for each partition of a run fit into one entry of the metadata.
 const PER_PARTITION_MAX: usize = 6;
+const DRILLS_MAX: usize = 16;
 
 /// Must precede the change that ends the topic's truncations, and raises its leader epochs.
 pub(super) fn remember(
@@ -40,6 +41,20 @@ pub(super) fn remember(
     let mut records = operations.forget_past_link_truncations(topic.id);
     records.extend(past_truncation_records(topic.id, &all));
     records.into_iter().for_each(|record| draft.records.push(record));
+}
+
+/// After unclean elections, a drill's records begin at other offsets on some replicas than on its last leader.
+pub(super) fn remember_drill(topic: &Topic, linked: &mut LinkedTopic) {
+    if topic.partitions.iter().all(|(_, partition)| partition.isr.len() == partition.replicas.len()) {
+        return linked.past_drills.clear();
+    }
+
+    let partitions = topic.partitions.len() as i32;
+    let drill = linked.promotion.map(|it| PastDrill { epochs: it.epoch..next_epoch(topic), partitions });
+    linked.past_drills.extend(drill);
+    if linked.past_drills.len() > DRILLS_MAX {
+        linked.past_drills.remove(0);
+    }
 }
 
 fn add(past: &mut Vec<PastTruncation>, mut latest: PastTruncation) {

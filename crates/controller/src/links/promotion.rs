@@ -160,8 +160,10 @@ pub(super) fn fail_over_topic(
     link: &Link,
     wanted: &TopicVersion,
     truncations: &BTreeMap<i32, Truncation>,
+    point_ms: Option<i64>,
 ) -> Result<(), String> {
-    let (topic, linked) = draft.topic(wanted)?;
+    let (topic, mut linked) = draft.topic(wanted)?;
+    linked.since_ms = linked.since_ms.max(point_ms.unwrap_or(0));
     let (purpose, state) = match (link.phase, &linked.state) {
         (Phase::FailingOver, TopicState::Copying | TopicState::Mirror | TopicState::Stopped(_)) => {
             (TruncationPurpose::Failover, TopicState::Promoted)
@@ -182,11 +184,14 @@ pub(super) fn end_truncation(
     wanted: &TopicVersion,
     ends: &BTreeMap<i32, i64>,
 ) -> Result<(), String> {
-    let (topic, linked) = draft.topic(wanted)?;
+    let (topic, mut linked) = draft.topic(wanted)?;
     let TopicState::Truncating(purpose) = linked.state else {
         return Err(format!("The topic {} is not being truncated.", topic.name));
     };
     past_truncations::remember(draft, &topic, purpose, ends);
+    if purpose == TruncationPurpose::DrillStop {
+        past_truncations::remember_drill(&topic, &mut linked);
+    }
 
     match (purpose, link.phase) {
         (TruncationPurpose::Failover, _)

@@ -118,7 +118,7 @@ fn promote(world: &mut TestController, topics: &[&str], groups: &[&str], is_whol
 
 fn fail_over(world: &mut TestController, topic: &str, truncations: &[(i32, Truncation)]) -> String {
     let (topic, truncations) = (seen(world, topic), truncations.iter().copied().collect());
-    update(world, LinkUpdate::FailOverTopic { topic, truncations })
+    update(world, LinkUpdate::FailOverTopic { topic, truncations, point_ms: None })
 }
 
 fn end_truncation(world: &mut TestController, topic: &str) -> String {
@@ -137,6 +137,7 @@ fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
         equal_ends: Default::default(),
         topic: seen(world, topic),
         truncations,
+        copies_again: false,
         source_id: None,
         source_epoch: SOURCE_EPOCH,
         since_ms: 1,

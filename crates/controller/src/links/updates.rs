@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
     Acl, COPIED_CONFIGS, CopyLeaders, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic,
-    PARTITIONS_MAX, Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion,
+    PARTITIONS_MAX, Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion, VerificationCause,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -17,7 +17,7 @@ use protocol::incremental_alter_configs_request::{
 use record::{LeaderEpoch, TopicId};
 
 use super::change_draft::{ChangeDraft, highest_epoch};
-use super::promotion;
+use super::{promotion, verification};
 use crate::configs::{self, RequestOrigin};
 use crate::mutation_quota::MutationQuota;
 use crate::{acls, topics};
@@ -49,7 +49,9 @@ pub(super) fn apply_all(draft: &mut ChangeDraft<'_>, version: i64, updates: &[Li
 
 fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &mut usize) -> Result<(), String> {
     match update {
-        LinkUpdate::FailOverTopic { topic, truncations } => promotion::fail_over_topic(draft, link, topic, truncations),
+        LinkUpdate::FailOverTopic { topic, truncations, point_ms } => {
+            promotion::fail_over_topic(draft, link, topic, truncations, *point_ms)
+        }
         LinkUpdate::EndTruncation { topic, ends } => promotion::end_truncation(draft, link, topic, ends),
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),
@@ -67,6 +69,8 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 earlier_delete_retention: None,
                 is_verified: false,
                 copy_leaders: CopyLeaders::Unknown,
+                unverified: None,
+                past_drills: Vec::new(),
                 lost_epochs: Vec::new(),
                 promotion: None,
             };
@@ -99,6 +103,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             draft.records.push(metadata::links::topic_record(topic.id, Some(&noted)));
             Ok(())
         }
+        LinkUpdate::NoteUnverified(topic) => verification::note_unverified(draft, topic, VerificationCause::Tombstones),
         LinkUpdate::NoteSourceEpochs { topic, epochs } => {
             let (topic, _) = fetched_topic(draft, topic)?;
             if let Some(index) = epochs.keys().find(|index| topic.partitions.find(**index).is_none()) {

@@ -48,6 +48,7 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             let unregistered = unregister.iter().map(|id| format!("unregister node {id}"));
             ["finish takeover".to_owned()].into_iter().chain(min_isr).chain(unregistered).collect()
         }
+        Operation::NoteGiveUp { topic_id } => Subjects::one(format!("note give-up in topic with id {topic_id:.40}")),
         Operation::Link { name, change } => match &*change {
             LinkChange::Update { updates, .. } => updates.iter().filter_map(|it| of_link_update(&name, it)).collect(),
             change => Subjects::one(format!("{} link {name:.64}", change.verb())),

@@ -63,13 +63,14 @@ pub async fn handle<M: Message>(
 }
 
 /// Checks the permission of the carrying API. A node may have only ClusterAction, which is enough for its own requests:
-/// those for `/health/restartable`, of the schema registry and of the coordinators of links.
+/// those for `/health/restartable`, of the schema registry, of repairs and of the coordinators of links.
 fn authorize(call: &ControllerCall, json: &[u8]) -> Result<(), ErrorCode> {
     let is_of_node = !call.requester.was_forwarded
         && call.may_unforwarded(On::Cluster)
         && match (call.api_key, Request::from_json(json)) {
             (ApiKey::ListPartitionReassignments, Ok(Request::Preview(Operation::BeginMaintenance { .. }))) => true,
             (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::Registry(it)))) => it.is_of_broker(),
+            (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::NoteGiveUp { .. }))) => true,
             (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::Link { change, .. }))) => {
                 matches!(*change, LinkChange::Update { .. })
             }

@@ -83,7 +83,7 @@ impl Coordinator {
             let topics = self.topics(&image);
             let reports = self.read_mirrors(&image, &topics).await;
             if self.link.phase == Phase::Promoted
-                && let Err(reason) = Box::pin(self.open_late_topics(&image, &topics, &reports)).await
+                && let Err(reason) = Box::pin(self.promote_truncated_topics(&image, &topics, &reports)).await
             {
                 self.note_obstacle(reason);
             }
@@ -267,6 +267,11 @@ impl Round {
             return Some(LinkUpdate::Stop { topic, reason, since_ms: in_point_ms.unwrap_or(0).max(linked.since_ms) });
         }
 
+        let mut reports = self.reports.get(name).into_iter().flat_map(BTreeMap::values);
+        if reports.any(|ends| ends.awaits_unverified_mark) {
+            return Some(LinkUpdate::NoteUnverified(topic));
+        }
+
         let has_reached = |point: &Arc<Point>| {
             let Some(found) = point.topic(name, linked) else { return false };
             let is_reached = |(index, it): (i32, &Option<SourcePartition>)| {
@@ -385,6 +390,10 @@ impl Round {
         let topic_of = |(name, (_, linked)): (&String, &(Arc<metadata::Topic>, LinkedTopic))| {
             if self.stored.has(name, linked) && !point.reading.topics.contains_key(name) {
                 return Some((name.clone(), self.whole_mirror(name, linked)));
+            }
+            // It becomes a mirror again with the same copy id, and would pass for a member of this point.
+            if linked.state.has_records_of_drill() {
+                return None;
             }
             if !inside.contains(name) {
                 return Some((name.clone(), self.stored.topic(name, linked)?.clone()));

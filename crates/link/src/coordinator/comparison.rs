@@ -29,7 +29,7 @@ impl Coordinator {
         comparison.differences = self.state.lock().unmirrored.sentences(self.name());
         comparison
             .differences
-            .extend(self.source.check_no_hidden_topic(&self.link.settings, &fresh.point.reading).await.err());
+            .extend(self.source.check_no_hidden_name(&self.link.settings, &fresh.point.reading).await.err());
         self.compare_topics(&fresh, caller, &mut comparison).await?;
         self.compare_groups(&fresh, caller, &mut comparison).await?;
         self.compare_acls(&mut comparison).await;

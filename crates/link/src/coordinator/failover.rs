@@ -57,7 +57,7 @@ impl Coordinator {
     }
 
     /// Whether the phase ends without the topics that have not removed a drill's records. They follow when they have.
-    fn leaves_drills_behind(&self) -> bool {
+    fn may_end_before_truncations(&self) -> bool {
         match self.link.phase {
             Phase::StoppingDrill => self.context().now().since(self.started_at) >= DRILL_STOP_WAIT,
             phase => phase == Phase::FailingOverToLatest,
@@ -65,7 +65,7 @@ impl Coordinator {
     }
 
     /// Opens the topics that a failover has left behind, once they have removed a drill's records.
-    pub(super) async fn open_late_topics(
+    pub(super) async fn promote_truncated_topics(
         &self,
         image: &Image,
         topics: &LinkedTopics,
@@ -96,12 +96,14 @@ impl Coordinator {
                 TopicState::Promoted | TopicState::Drill | TopicState::Demoted => continue,
                 TopicState::Truncating(_) => match check_truncated(&image, of_topic, &reports) {
                     Ok(()) => updates.push(end_truncation(version, &reports)),
-                    Err(_) if linked.state.has_records_of_drill() && self.leaves_drills_behind() => continue,
+                    Err(_) if linked.state.has_records_of_drill() && self.may_end_before_truncations() => continue,
                     Err(reason) => obstacle = Some(reason),
                 },
                 _ if self.link.phase == Phase::StoppingDrill => continue,
                 _ => {
-                    updates.push(LinkUpdate::FailOverTopic { topic: version, truncations: cuts(stored, topic, linked) })
+                    let point_ms = stored.taken_ms.filter(|_| stored.has(name, linked));
+                    let truncations = cuts(stored, topic, linked);
+                    updates.push(LinkUpdate::FailOverTopic { topic: version, truncations, point_ms });
                 }
             }
             obstacle.get_or_insert_with(|| format!("the controller has yet to change {name}"));

@@ -4,6 +4,7 @@
 mod committer;
 mod comparison;
 mod failover;
+mod group_sync;
 mod local_groups;
 mod point;
 mod promotion;

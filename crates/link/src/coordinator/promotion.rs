@@ -61,9 +61,10 @@ impl Coordinator {
             plan.obstacles.extend(self.check_topic(&fresh, topic, linked, query, &mut plan.warnings).await.err());
         }
 
-        // A topic's groups move with it, unless they have offsets in a mirror that stays, which they may still read there.
+        // A topic's groups move with it, unless they have offsets in a topic that stays, which they may still read there.
+        // The link may select that only later.
         let stays = |name: &&String| {
-            !is_chosen(name) && topics.get(*name).is_some_and(|(_, it)| it.state != TopicState::Promoted)
+            !is_chosen(name) && topics.get(*name).is_none_or(|(_, it)| it.state != TopicState::Promoted)
         };
         let mut opened = BTreeSet::new();
         for id in groups.iter().filter(|(_, state)| state.is_held()).map(|(id, _)| id) {
@@ -83,6 +84,16 @@ impl Coordinator {
         }
         plan.obstacles.extend(opened.iter().filter_map(|id| check_group(&fresh, &topics, id).err()));
 
+        plan.warnings.extend(opened.iter().filter_map(|id| missing_offset(&fresh, id)));
+
+        // A demoted partition is final only without such records.
+        let reading = &fresh.point.reading;
+        let is_writable = |name: &&String| reading.topics.get(*name).is_some_and(|it| it.role == SourceRole::Writable);
+        let writable: Vec<String> = chosen.iter().map(|(name, _)| *name).filter(is_writable).cloned().collect();
+        if !writable.is_empty() && plan.obstacles.is_empty() {
+            plan.obstacles.extend(Box::pin(self.source.check_replicated(&writable, reading)).await.err());
+        }
+
         // Nobody would report afterwards what was left behind.
         if is_whole {
             let state = self.state.lock();
@@ -93,7 +104,7 @@ impl Coordinator {
         }
         if is_whole && plan.obstacles.is_empty() {
             plan.obstacles
-                .extend(self.source.check_no_hidden_topic(&self.link.settings, &fresh.point.reading).await.err());
+                .extend(self.source.check_no_hidden_name(&self.link.settings, &fresh.point.reading).await.err());
         }
         plan.obstacles.truncate(OBSTACLES_MAX);
         plan.warnings.truncate(OBSTACLES_MAX);
@@ -123,10 +134,9 @@ impl Coordinator {
         if !fresh.inside.contains(name) {
             return Err(format!("The first copy of {name} has not caught up."));
         }
-        if self.context().image().needs_verification(&self.link, name, linked) {
-            return Err(format!(
-                "The first copy of {name} may have missed tombstones. Run `ottla link verify {link} --deep --topic {name}`."
-            ));
+        if let Some(cause) = self.context().image().needs_verification(&self.link, topic, linked) {
+            let cause = cause.predicate();
+            return Err(format!("The mirror {name} {cause}. Run `ottla link verify {link} --deep --topic {name}`."));
         }
 
         let is_final = partitions_of(found).all(|(_, partition)| partition.is_final);
@@ -181,6 +191,19 @@ impl Coordinator {
         }
         Ok(())
     }
+}
+
+/// librdkafka commits no offset for a partition from which it has read nothing, and producers may be first after the promotion.
+fn missing_offset(fresh: &CommittedPoint, id: &str) -> Option<String> {
+    let reading = &fresh.point.reading;
+    let (name, index) = reading.groups.get(id)?.offsets.iter().find_map(|(name, offsets)| {
+        let mut indexes = 0..reading.topics.get(name)?.partitions.len() as i32;
+        Some((name, indexes.find(|index| !offsets.contains_key(index))?))
+    })?;
+    Some(format!(
+        "The group {id:.200} has no offset for {name}-{index}. With auto.offset.reset=latest it skips what is written there \
+         before it joins, unless you commit one at the source."
+    ))
 }
 
 fn check_group(fresh: &CommittedPoint, topics: &LinkedTopics, id: &str) -> Result<(), String> {

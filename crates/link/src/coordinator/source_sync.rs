@@ -8,25 +8,21 @@ use env::Instant;
 use env::collections::Collect;
 use metadata::Image;
 use private_api::links::{
-    CopyLeaders, GROUPS_MAX, GroupState, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason,
-    TopicShape, TopicState,
+    CopyLeaders, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape, TopicState,
 };
 use protocol::ErrorCode;
 
 use super::point::partitions_of;
-use super::{Coordinator, LinkedTopics, store, version_of};
+use super::{Coordinator, LinkedTopics, group_sync, version_of};
 use crate::context::some_of;
 use crate::source::catalog::{self, Configs};
 use crate::source::is_replaced;
-use crate::task::concurrently;
 
 /// How often configs and ACLs are compared, and what was left out is tried again.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
-const METADATA_WAIT: Duration = Duration::from_secs(10);
+pub(super) const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// The source's leader epoch is stored again when it has risen this far. A promotion leaves room for much more.
 const EPOCH_STEP: i32 = 1_000;
-/// How many missing groups are looked for after one reading.
-const LOST_GROUPS_MAX: usize = 100;
 /// A topic that appears with more records than this, within `NEW_WITHIN` of a reading without it, is an old one.
 const NEW_RECORDS_MAX: i64 = 1_000_000;
 const NEW_WITHIN: Duration = Duration::from_secs(30);
@@ -58,12 +54,12 @@ impl SourceSync {
         if !coordinator.link.is_atomic() {
             follow_copy_leaders(coordinator, reading).await?;
         }
-        self.follow_groups(coordinator, reading, is_due).await?;
+        group_sync::follow(coordinator, reading, is_due, &mut self.unmirrored.groups).await?;
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
             coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
         }
         if is_due {
-            self.unmirrored.acls = follow_acls(coordinator).await.err();
+            self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
             self.compared_at = Some(now);
         }
         coordinator.state.lock().unmirrored = self.unmirrored.clone();
@@ -119,7 +115,7 @@ impl SourceSync {
                     if linked.state == TopicState::Promoted
                         && is_replaced(linked.source_id.as_ref(), found.id.as_ref()) =>
                 {
-                    let text = "an earlier topic of that name was promoted here; delete that, or leave it out with --exclude-topics";
+                    let text = "an earlier topic of that name was promoted here; leave the new one out with --exclude-topics, or delete the local one if it is no longer used";
                     omitted.insert(name.clone(), text.to_owned());
                 }
                 Some((_, linked)) if !linked.state.is_fetched() => {}
@@ -131,7 +127,11 @@ impl SourceSync {
                     let text = "it is a mirror at the source too, so nobody can write to it; run `ottla link failover` in one cluster";
                     omitted.insert(name.clone(), text.to_owned());
                 }
-                None if image.operations.has_deleted_promoted(coordinator.name(), name, found.id.as_ref()) => {}
+                None if image.operations.has_deleted_promoted(coordinator.name(), name, found.id.as_ref()) => {
+                    let text = "it was promoted here and then deleted; leave it out with --exclude-topics, and include it again \
+                                afterwards if it is to be mirrored";
+                    omitted.insert(name.clone(), text.to_owned());
+                }
                 _ if omitted.contains_key(name) => {}
                 Some((topic, linked)) => {
                     let has_grown = found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);
@@ -169,67 +169,6 @@ impl SourceSync {
         };
         let has_all = |image: &Image| {
             names.iter().all(|name| self.unmirrored.topics.contains_key(*name) || is_applied(image, name))
-        };
-        context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
-    }
-
-    async fn follow_groups(
-        &mut self,
-        coordinator: &Coordinator,
-        reading: &SourceReading,
-        is_due: bool,
-    ) -> Result<(), String> {
-        let (context, image) = (coordinator.context(), coordinator.context().image());
-        let topics = coordinator.topics(&image);
-        let known = image.operations.groups_of_link(coordinator.name()).map(|(id, it)| (id, it.state)).collect_map();
-
-        let is_listed = |id: &str| reading.groups.contains_key(id);
-        let returned = known.iter().filter(|(id, state)| **state == GroupState::Expiring && is_listed(id));
-        let mut changes: Vec<(String, GroupState)> =
-            returned.map(|(id, _)| (id.to_string(), GroupState::Held)).collect();
-
-        // A listing also lacks the groups that have no coordinator for now, and those that the link may not describe.
-        let missing = known.iter().filter(|(id, state)| **state == GroupState::Held && !is_listed(id));
-        let missing: Vec<String> = missing.map(|(id, _)| id.to_string()).take(LOST_GROUPS_MAX).collect();
-        let confirmations = concurrently(missing.iter().map(|id| coordinator.source.check_group_is_gone(id)));
-        confirmations.await.into_iter().collect::<Result<(), String>>()?;
-        changes.extend(missing.into_iter().map(|id| (id, GroupState::Expiring)));
-
-        if is_due {
-            let lost = known.iter().filter(|(id, state)| **state == GroupState::Expiring && !is_listed(id));
-            forget_expired(coordinator, lost.map(|(id, _)| id.to_string()).collect()).await?;
-        }
-
-        let omitted = &mut self.unmirrored.groups;
-        omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
-        let is_mirrored = |topic: &String| topics.get(topic).is_some_and(|(_, it)| it.state != TopicState::Promoted);
-        let new = (reading.groups.iter()).filter(|(id, group)| {
-            !known.contains_key(id.as_str()) && !omitted.contains_key(*id) && group.offsets.keys().any(is_mirrored)
-        });
-
-        let mut room = GROUPS_MAX.saturating_sub(known.len());
-        for (id, local) in store::read_groups(context, new.map(|(id, _)| id.clone()).collect()).await? {
-            if local.is_some() {
-                omitted.insert(
-                    id,
-                    "a group of that name exists here; delete it, or exclude it with `ottla link alter`".into(),
-                );
-            } else if room == 0 {
-                omitted
-                    .insert(id, format!("a link can have {GROUPS_MAX} groups; exclude some with `ottla link alter`"));
-            } else {
-                room -= 1;
-                changes.push((id, GroupState::Held));
-            }
-        }
-
-        let updates = changes.iter().map(|(id, state)| LinkUpdate::SetGroup { id: id.clone(), state: Some(*state) });
-        let refusals = context.update(coordinator.name(), coordinator.link.version, updates.collect()).await?;
-        omitted.extend(changes.iter().zip(refusals).filter_map(|((id, _), refusal)| Some((id.clone(), refusal?))));
-
-        let has_all = |image: &Image| {
-            let is_applied = |id, state| image.operations.linked_group(id).is_some_and(|group| group.state == state);
-            changes.iter().all(|(id, state)| omitted.contains_key(id) || is_applied(id, *state))
         };
         context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
     }
@@ -271,20 +210,7 @@ async fn follow_copy_leaders(coordinator: &Coordinator, reading: &SourceReading)
     context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
 }
 
-/// Gives up the groups that the source has lost, once their offsets have expired here too. Each call looks at some.
-async fn forget_expired(coordinator: &Coordinator, mut lost: Vec<String>) -> Result<(), String> {
-    if lost.len() > LOST_GROUPS_MAX {
-        let first = coordinator.context().broker.env.rng.next_u64() % lost.len() as u64;
-        lost.rotate_left(first as usize);
-        lost.truncate(LOST_GROUPS_MAX);
-    }
-
-    let local = store::read_groups(coordinator.context(), lost).await?;
-    let expired = local.into_iter().filter(|(_, offsets)| offsets.is_none());
-    coordinator.update(expired.map(|(id, _)| LinkUpdate::SetGroup { id, state: None }).collect()).await
-}
-
-fn lagging_metadata() -> String {
+pub(super) fn lagging_metadata() -> String {
     "the metadata of the link's coordinator lags behind the controller's".to_owned()
 }
 
@@ -361,10 +287,21 @@ fn topic_update(
 }
 
 /// An empty listing removes nothing, since it may come from a broker that has not loaded its ACLs.
-async fn follow_acls(coordinator: &Coordinator) -> Result<(), String> {
+async fn follow_acls(coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
     if !coordinator.link.settings.copies_acls || coordinator.link.has_promoted {
         return Ok(());
     }
+
+    // A source that has lost its disks may return with its cluster id, and the ACLs here are then the only ones.
+    let mut mirrors = coordinator.topics(&coordinator.context().image());
+    mirrors.retain(|_, (_, linked)| linked.state != TopicState::Promoted);
+    let is_at_source = |name: &String, linked: &LinkedTopic| {
+        reading.topics.get(name).is_some_and(|found| !is_replaced(linked.source_id.as_ref(), found.id.as_ref()))
+    };
+    if !mirrors.is_empty() && !mirrors.iter().any(|(name, (_, linked))| is_at_source(name, linked)) {
+        return Err("the source has none of the mirrored topics, so it may have lost its ACLs too".to_owned());
+    }
+
     let wanted = coordinator.source.acls().await?;
     let local = catalog::local_acls(&coordinator.context().image());
 
@@ -397,7 +334,8 @@ impl Unmirrored {
         if !self.deleted_topics.is_empty() {
             sentences.push(format!(
                 "the source of the link {link} lacks the topics {}; keep their mirrors with `ottla link promote {link} \
-                 --topic`, or delete them with `ottla link alter {link} --exclude-topics` and --delete-mirrors",
+                 --topic`, or delete them with `ottla link alter {link} --exclude-topics` and --delete-mirrors, and then \
+                 take the exclusion back",
                 some_of(&self.deleted_topics)
             ));
         }

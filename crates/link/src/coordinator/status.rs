@@ -32,6 +32,8 @@ const STOPPED_MAX: usize = 10;
 pub(crate) fn unmeasured_status(context: &Context, image: &Image, name: &str, link: Link) -> LinkStatus {
     let status_of = |(topic, linked): (&Arc<metadata::Topic>, LinkedTopic)| TopicStatus {
         name: topic.name.to_string(),
+        needs_verification: image.needs_verification(&link, topic, &linked),
+        is_verifiable: false,
         linked,
         partitions: topic.partitions.len(),
         lag_records: None,
@@ -72,6 +74,7 @@ impl Coordinator {
         let (topics, state) = (self.topics(&image), self.state.lock());
         status.switchover_obstacles = state.unmirrored.omissions(self.name());
         status.switchover_obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Writable));
+        status.switchover_obstacles.extend(self.verifications_due(&topics));
 
         for topic in &mut status.topics {
             let TopicStatus { name, linked, .. } = &*topic;
@@ -81,6 +84,10 @@ impl Coordinator {
             let lag_records = state.latest.as_ref().and_then(|latest| lag_of(latest, &state.reports, name, linked));
             let is_stored = state.stored.as_ref().is_some_and(|stored| stored.topic(name, linked).is_some());
             let is_in_point = is_stored && linked.state == TopicState::Mirror;
+
+            // A topic that appears later is a mirror from its first batch on, and only a point shows that it has all.
+            let taken_ms = state.stored.as_ref().and_then(|stored| stored.taken_ms);
+            topic.is_verifiable = is_in_point && taken_ms > linked.unverified.map(|it| it.noted_ms);
             (topic.promotion_offsets, topic.lag_records, topic.is_in_point) =
                 (promotion_offsets, lag_records, is_in_point);
         }
@@ -156,6 +163,8 @@ impl Coordinator {
                 notices.extend(Code::LinkBehind.notices(text));
             }
         }
+
+        notices.extend(Code::LinkIncomplete.notices(self.verifications_due(&topics)));
 
         let late = topics.iter().filter(|(_, (_, linked))| linked.state.has_records_of_drill());
         let late = some_of(
@@ -241,17 +250,28 @@ impl Coordinator {
             notices.push(Notice::new(Code::LinkBehind, text));
         }
 
-        let image = self.context().image();
-        let unverified =
-            topics.iter().filter(|(topic, (_, linked))| image.needs_verification(&self.link, topic, linked));
-        let unverified = some_of(unverified.map(|(topic, _)| topic));
-        if !unverified.is_empty() {
-            let text = format!(
-                "the first copy of {unverified} may have missed tombstones; run `ottla link verify {name} --deep`"
-            );
-            notices.push(Notice::new(Code::LinkIncomplete, text));
-        }
         notices.extend(Code::LinkIncomplete.notices(state.unmirrored.sentences(name)));
+    }
+
+    /// Returns a sentence for each cause.
+    fn verifications_due(&self, topics: &LinkedTopics) -> Vec<String> {
+        let image = self.context().image();
+        let mut by_cause: BTreeMap<_, Vec<&String>> = BTreeMap::new();
+        for (name, (topic, linked)) in topics {
+            if let Some(cause) = image.needs_verification(&self.link, topic, linked) {
+                by_cause.entry(cause).or_default().push(name);
+            }
+        }
+
+        let sentences = by_cause.into_iter().map(|(cause, names)| {
+            format!(
+                "the mirror of {} {}; run `ottla link verify {} --deep`",
+                some_of(names),
+                cause.predicate(),
+                self.name()
+            )
+        });
+        sentences.collect()
     }
 
     /// Looks only at the source's topics that have this role.
@@ -295,7 +315,7 @@ impl Coordinator {
             format!("move its producers, copy the records from the offsets in `ottla link status {name} -o json` on");
         let remedy = match self.link.phase {
             Phase::Promoted if self.link.is_atomic() => {
-                format!("run `ottla link reverse {name}` there, which sets them aside")
+                format!("if the clients have moved here, run `ottla link reverse {name}` there, which sets them aside")
             }
             Phase::Promoted => format!("{copy}, and delete the link"),
             _ => format!("{copy}, and leave the topic out with `ottla link alter {name} --exclude-topics`"),

@@ -89,7 +89,10 @@ fn apply(topic: &LocalTopic, limits: &TopicLimits, taken_ms: Option<i64>) {
         // A coordinator that has been replaced may still tell an older point.
         let known = replica.log().provisional_from().unwrap_or(Offset::ZERO);
         replica.set_recovery_point(Offset(*last_stable_offset).max(known));
-        topic.led.get(index).zip(taken_ms).into_iter().for_each(|(mirror, at_ms)| mirror.note_caught_up(at_ms));
+        if let Some((mirror, taken_ms)) = topic.led.get(index).zip(taken_ms) {
+            mirror.note_caught_up(taken_ms);
+            mirror.progress.lock().point_offset = Offset(*last_stable_offset);
+        }
     }
 }
 

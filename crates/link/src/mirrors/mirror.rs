@@ -26,6 +26,12 @@ pub(super) struct Progress {
     fetch_state: FetchState,
     /// The mirror had all that its source had at this time.
     pub caught_up_ms: i64,
+    /// When the last absence of the link has ended, as far as this leader knows.
+    pub resumed_ms: i64,
+    /// See [`MirrorEnds::awaits_unverified_mark`]. The mark changes the topic's rules, which begins another mirror.
+    pub awaits_unverified_mark: bool,
+    /// The last stable offset of the recovery point, once this leader has heard of that.
+    pub point_offset: Offset,
     /// Whether `caught_up_ms` includes what the coordinator knows.
     pub has_heard_of_point: bool,
     /// It is `Offset::NONE` until the source has told it.
@@ -36,7 +42,7 @@ pub(super) struct Progress {
     /// The source's leader epoch of the last batch, once that was appended or found to be equal.
     pub source_epoch: Option<LeaderEpoch>,
     /// The first offsets of transactions whose markers may have been in a gap, unless the source still has these batches.
-    pub doubted_transactions: Vec<Offset>,
+    pub unconfirmed_transactions: Vec<Offset>,
     pub source_compaction: Option<SourceCompaction>,
     refused_producer_at: Option<Instant>,
 }
@@ -90,16 +96,19 @@ impl TopicRules {
 }
 
 impl Mirror {
-    pub fn new(replica: Arc<Partition>, epoch: LeaderEpoch, rules: Arc<TopicRules>) -> Self {
+    pub fn new(replica: Arc<Partition>, epoch: LeaderEpoch, rules: Arc<TopicRules>, now_ms: i64) -> Self {
         let progress = Progress {
             fetch_state: FetchState::Unchecked,
             caught_up_ms: rules.linked.since_ms,
+            resumed_ms: now_ms,
+            awaits_unverified_mark: false,
+            point_offset: Offset::ZERO,
             has_heard_of_point: false,
             source_log_start: Offset::NONE,
             explained_start: None,
             skipped_end: None,
             source_epoch: None,
-            doubted_transactions: Vec::new(),
+            unconfirmed_transactions: Vec::new(),
             source_compaction: None,
             refused_producer_at: None,
         };
@@ -162,6 +171,7 @@ impl Mirror {
             source_epoch: progress.source_epoch.map(|epoch| epoch.0),
             fetch_state,
             has_unexplained_start,
+            awaits_unverified_mark: progress.awaits_unverified_mark,
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })
     }

@@ -151,8 +151,8 @@ impl Mirrors {
                 let kept = known.and_then(|known| known.led.get(&replica.name().partition));
                 let kept = kept.filter(|kept| kept.epoch == epoch && Arc::ptr_eq(&kept.replica, replica)).cloned();
                 has_changed |= kept.is_none();
-                let mirror = kept.unwrap_or_else(|| Arc::new(Mirror::new(replica.clone(), epoch, rules.clone())));
-                led.insert(replica.name().partition, mirror);
+                let new = || Arc::new(Mirror::new(replica.clone(), epoch, rules.clone(), self.context().wall_ms()));
+                led.insert(replica.name().partition, kept.unwrap_or_else(new));
             }
             topics.insert(rules.name.clone(), LocalTopic { rules: rules.clone(), replicas, led });
         }

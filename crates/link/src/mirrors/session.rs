@@ -10,7 +10,7 @@ use protocol::Uuid;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use replication::FetchSessionHandler;
 
-use super::cursor::{Cursor, FetchError};
+use super::cursor::{ABSENCE_MS_MAX, Cursor, FetchError};
 use super::mirror::Mirror;
 use crate::context::Context;
 use crate::source::offsets::SourcePosition;
@@ -50,7 +50,7 @@ pub(super) struct Partitions {
     /// The partitions that wait for the source's configs of their topics.
     pub without_configs: BTreeSet<Key>,
     /// The partitions with transactions whose markers may have been in a gap.
-    pub with_doubts: BTreeSet<Key>,
+    pub with_unconfirmed_transactions: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.
@@ -91,11 +91,19 @@ impl Partitions {
         if !known.is_empty() {
             self.session.forget();
             self.delayed.retain(|key, _| self.entries.contains_key(key));
+            self.without_configs.retain(|key| self.entries.contains_key(key));
         }
     }
 
     pub fn position_of<'a>(&self, key: &'a Key) -> SourcePosition<'a> {
         SourcePosition { topic: &key.0, index: key.1, leader_epoch: self.entries[key].target.leader_epoch }
+    }
+
+    /// Tells the mirrors if the source has been silent, or this process has been paused.
+    pub fn note_response(&self, now_ms: i64) {
+        if now_ms - self.responded_ms > ABSENCE_MS_MAX {
+            self.entries.values().for_each(|entry| entry.target.mirror.progress.lock().resumed_ms = now_ms);
+        }
     }
 
     /// Each mirror is compared with the source again, whose log may have changed unseen.

@@ -1,6 +1,7 @@
 //! The other cluster of a link, as a client sees it. Its address and its credentials are in a file of this broker, so
 //! that no request can send the credentials elsewhere.
 pub(crate) mod catalog;
+mod hidden_names;
 mod log_dirs;
 pub(crate) mod offsets;
 pub(crate) mod reading;
@@ -13,7 +14,7 @@ use client::{Address, CallError, Client, Cluster, ConnectFailure, ConnectionOpti
 use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::Image;
-use private_api::links::{SourceReading, check_link_name};
+use private_api::links::{SourceReading, SourceRole, check_link_name};
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
@@ -157,7 +158,9 @@ pub(crate) fn is_replaced(mirrored: Option<&String>, found: Option<&String>) -> 
 /// Whether this cluster's promotion is later (`Greater`) or earlier than the other's, if the topics that both have promoted
 /// agree on that. A cluster that returns after a failover still has its own, earlier one.
 pub(crate) fn promotion_order(image: &Image, reading: &SourceReading) -> Option<Ordering> {
-    let mut orders = reading.topics.iter().filter_map(|(name, found)| {
+    // A mirror has a promotion during a drill, which is undone.
+    let promoted = reading.topics.iter().filter(|(_, found)| found.role != SourceRole::Mirror);
+    let mut orders = promoted.filter_map(|(name, found)| {
         let (other, own) = (found.promotion?, image.linked_topic_by_name(name)?.1.promotion?);
         Some(own.epoch.cmp(&other.epoch))
     });

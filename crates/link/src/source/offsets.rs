@@ -8,12 +8,15 @@ use super::REQUEST_TIMEOUT;
 
 /// From version 5 on, a new leader tells no offset until its high watermark is current (KIP-207).
 const VERSIONS: std::ops::RangeInclusive<i16> = 5..=7;
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Bound {
     LogStart,
     LastStableOffset,
     HighWatermark,
+    /// It is the high watermark for a product that tells only that.
+    LogEnd,
     /// The first record with this timestamp or a later one, or `i64::MAX` if there is none.
     FirstSince(i64),
 }
@@ -35,7 +38,7 @@ pub(crate) async fn list(
     let (timestamp, isolation_level) = match bound {
         Bound::LogStart => (-2, 0),
         Bound::LastStableOffset => (-1, 1),
-        Bound::HighWatermark => (-1, 0),
+        Bound::HighWatermark | Bound::LogEnd => (-1, 0),
         Bound::FirstSince(timestamp) => (timestamp.max(0), 0),
     };
     let partition_of = |it: &SourcePosition<'_>| ListOffsetsPartition {
@@ -49,8 +52,8 @@ pub(crate) async fn list(
         partitions: of_topic.iter().map(partition_of).collect(),
         ..Default::default()
     });
-    let request =
-        ListOffsetsRequest { replica_id: -1, isolation_level, topics: topics.collect(), ..Default::default() };
+    let replica_id = if bound == Bound::LogEnd { DEBUGGING_REPLICA_ID } else { -1 };
+    let request = ListOffsetsRequest { replica_id, isolation_level, topics: topics.collect(), ..Default::default() };
     let response = connection.call_within(&request, VERSIONS, REQUEST_TIMEOUT).await?;
 
     let mut found = BTreeMap::new();

@@ -91,6 +91,38 @@ impl Source {
         Ok(reading)
     }
 
+    /// Fails if a leader of these topics has records beyond the reading's high watermark. Below its min ISR it acknowledges
+    /// those with acks=1, and serves them to nobody. The error is a sentence for the operator.
+    pub async fn check_replicated(&self, names: &[String], reading: &SourceReading) -> Result<(), String> {
+        let failed = |reason: String| format!("The source cannot be asked for its log end offsets: {reason}.");
+        let wanted = Topics::Named { names, create: false };
+        let (client, cluster) = self.metadata(wanted, Some(&reading.cluster_id)).await.map_err(failed)?;
+
+        let mut by_leader: BTreeMap<i32, Vec<SourcePosition<'_>>> = BTreeMap::new();
+        for topic in &cluster.topics {
+            for it in topic.partitions.iter().filter(|it| it.leader >= 0 && it.isr.len() < it.replicas.len()) {
+                let position = SourcePosition { topic: &topic.name, index: it.index, leader_epoch: it.leader_epoch };
+                by_leader.entry(it.leader).or_default().push(position);
+            }
+        }
+
+        for (leader, led) in by_leader {
+            let list =
+                async { offsets::list(&client.broker(leader, Purpose::General).await?, &led, Bound::LogEnd).await };
+            let ends = list.await.map_err(|error| failed(self.describe(&error)))?;
+            for (SourcePosition { topic, index, .. }, end) in led.iter().zip(ends) {
+                let read = reading.topics.get(*topic).and_then(|it| *it.partitions.get(*index as usize)?);
+                if read.is_none_or(|read| end != Ok(read.high_watermark)) {
+                    return Err(format!(
+                        "{topic}-{index} has records above its high watermark at the source. Start the source's brokers that \
+                         are down, or lower min.insync.replicas there."
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Fails unless the group's coordinator says that it has no offsets.
     pub async fn check_group_is_gone(&self, id: &str) -> Result<(), String> {
         let failed = |error: CallError| self.describe(&error);

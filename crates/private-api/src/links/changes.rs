@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CopyLeaders, GroupState, LinkSettings, SourceCluster, StopReason, Truncation};
+use super::{CopyLeaders, GroupState, LinkSettings, SourceCluster, StopReason, Truncation, Unverified};
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -47,7 +47,9 @@ pub enum LinkChange {
     },
     Repair(Vec<TopicRepair>),
     /// `verify --deep` has found no difference in these topics.
-    NoteVerified(Vec<TopicVersion>),
+    NoteVerified(Vec<VerifiedTopic>),
+    /// `verify` has found that the records of these mirrors differ from the source's.
+    NoteDifferent(Vec<TopicVersion>),
     /// Only the link's coordinator sends this. The response has one warning for each update, which is empty if that
     /// was applied.
     Update {
@@ -62,11 +64,21 @@ pub struct TopicVersion {
     pub version: i64,
 }
 
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct VerifiedTopic {
+    pub topic: TopicVersion,
+    /// What the topic had when the verification began.
+    pub unverified: Option<Unverified>,
+}
+
 /// Truncates some partitions of a topic, which is then mirrored again.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct TopicRepair {
     pub topic: TopicVersion,
     pub truncations: BTreeMap<i32, Truncation>,
+    /// Whether the truncations leave no record in any partition.
+    #[serde(default)]
+    pub copies_again: bool,
     /// See [`super::RepairedEnd::equal_end`].
     #[serde(default)]
     pub equal_ends: BTreeMap<i32, i64>,
@@ -114,6 +126,8 @@ pub enum LinkUpdate {
     RaiseSchemaIdFloor(i32),
     NoteCaughtUp(TopicVersion),
     NoteCopyLeaders(TopicVersion, CopyLeaders),
+    /// A partition waits before offsets from which the source may have removed tombstones.
+    NoteUnverified(TopicVersion),
     /// The source's leader epoch of the last batch in some partitions of a mirror.
     NoteSourceEpochs {
         topic: TopicVersion,
@@ -128,6 +142,9 @@ pub enum LinkUpdate {
     FailOverTopic {
         topic: TopicVersion,
         truncations: BTreeMap<i32, Truncation>,
+        /// The time of the recovery point, if that has the topic.
+        #[serde(default)]
+        point_ms: Option<i64>,
     },
     /// All in-sync replicas have applied the truncations, which have left these log end offsets.
     EndTruncation {
@@ -184,7 +201,7 @@ impl LinkChange {
             LinkChange::UndoDemotion => "undo demotion of",
             LinkChange::Reverse { .. } => "reverse",
             LinkChange::Repair(_) => "repair",
-            LinkChange::NoteVerified(_) => "verify",
+            LinkChange::NoteVerified(_) | LinkChange::NoteDifferent(_) => "verify",
             LinkChange::Update { .. } => "update",
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{BatchMark, Link, LinkChange, LinkSettings, LinkedTopic, SourceCluster};
+use super::{BatchMark, Link, LinkChange, LinkSettings, LinkedTopic, SourceCluster, VerificationCause};
 use crate::Query;
 use crate::health_codes::Severity;
 
@@ -49,6 +49,12 @@ pub struct TopicStatus {
     pub lag_records: Option<u64>,
     /// Whether the last recovery point has the topic.
     pub is_in_point: bool,
+    /// Why the mirror is promoted only after `verify --deep`, if it is.
+    #[serde(default)]
+    pub needs_verification: Option<VerificationCause>,
+    /// Whether the mirror has passed all offsets that call for a verification, so that one counts.
+    #[serde(default)]
+    pub is_verifiable: bool,
     /// Where the local records of each partition of a promoted topic begin, as far as their leaders have said.
     pub promotion_offsets: BTreeMap<i32, i64>,
 }

@@ -178,6 +178,9 @@ pub struct MirrorEnds {
     /// Whether the log starts later than its source's, and retention is not yet known to be the reason.
     #[serde(rename = "x", skip_serializing_if = "std::ops::Not::not")]
     pub has_unexplained_start: bool,
+    /// Whether the leader goes on only once the metadata says that the topic is [unverified](super::Unverified).
+    #[serde(rename = "v", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_unverified_mark: bool,
     /// Whether a producer has been refused within the last minute.
     #[serde(rename = "w", skip_serializing_if = "std::ops::Not::not")]
     pub has_waiting_producer: bool,

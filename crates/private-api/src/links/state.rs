@@ -126,6 +126,7 @@ pub enum Phase {
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct LinkedTopic {
+    /// It is empty for a promoted topic whose link was deleted, once another link has that name.
     pub link: String,
     pub state: TopicState,
     /// The metadata offset of the last change of `state`. A further change names it.
@@ -152,6 +153,12 @@ pub struct LinkedTopic {
     pub is_verified: bool,
     #[serde(default)]
     pub copy_leaders: CopyLeaders,
+    /// It stays through all changes of sides, until a verification or a new copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unverified: Option<Unverified>,
+    /// The drills whose records a replica may still have, because it was not in the ISR at their end. The oldest is first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub past_drills: Vec<PastDrill>,
     /// The oldest is first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_epochs: Vec<LostEpochs>,
@@ -185,6 +192,31 @@ pub enum CopyLeaders {
     /// The copy has ended with the same leaders, or has been verified.
     #[default]
     Settled,
+}
+
+/// Says that a mirror may differ from its source. Only a verification that begins after a later recovery point counts.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Unverified {
+    pub cause: VerificationCause,
+    pub noted_ms: i64,
+}
+
+/// Why a mirror is promoted only after `verify --deep`. A later one is graver.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum VerificationCause {
+    /// The source may have removed tombstones or abort markers before the mirror had them.
+    Tombstones,
+    /// This cluster has given up offsets of the topic, whose records the source may have.
+    GivenUpOffsets,
+    Difference,
+}
+
+/// All records of these leader epochs were a drill's, in the partitions that the topic had then.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct PastDrill {
+    pub epochs: Range<i32>,
+    pub partitions: i32,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -306,8 +338,8 @@ impl Link {
 }
 
 impl LinkedTopic {
-    /// Whether the copy may have missed tombstones, if the topic is compacted.
-    pub fn is_in_doubt(&self, link: &Link) -> bool {
+    /// Whether the first copy may have missed tombstones, if the topic is compacted.
+    pub fn has_unsafe_copy(&self, link: &Link) -> bool {
         let is_old_source = link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
         is_old_source && !self.is_verified || self.copy_leaders == CopyLeaders::Changed
     }
@@ -325,6 +357,17 @@ impl LinkedTopic {
     pub fn epoch_after_loss(&self, epoch: i32, now_ms: i64) -> Option<i32> {
         let lost = self.lost_epochs.iter().filter(|lost| lost.until_ms > now_ms && lost.epochs.contains(&epoch));
         lost.map(|lost| lost.epochs.end).min()
+    }
+}
+
+impl VerificationCause {
+    /// Completes a sentence whose subject is one or more mirrors.
+    pub fn predicate(self) -> &'static str {
+        match self {
+            Self::Tombstones => "may have missed tombstones",
+            Self::GivenUpOffsets => "may lack records of the source at offsets that were given up here",
+            Self::Difference => "differed from the source at the last verification",
+        }
     }
 }
 

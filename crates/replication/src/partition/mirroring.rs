@@ -43,7 +43,7 @@ pub(super) struct LinkState {
     has_failed_truncation: AtomicBool,
 }
 
-pub(crate) fn log_rules(linked: &LinkedTopic, past: &[PastTruncation]) -> LinkRules {
+pub(crate) fn log_rules(linked: &LinkedTopic, index: i32, past: &[PastTruncation]) -> LinkRules {
     use TruncationPurpose::{DrillStart, DrillStop, Failover};
 
     let state = &linked.state;
@@ -61,6 +61,7 @@ pub(crate) fn log_rules(linked: &LinkedTopic, past: &[PastTruncation]) -> LinkRu
         end: Offset(it.end),
         is_above_point: it.is_above_point,
     });
+    let past_drills = linked.past_drills.iter().filter(|drill| index < drill.partitions);
 
     LinkRules {
         is_mirror: matches!(LinkRole::of(state), LinkRole::Mirror | LinkRole::Frozen),
@@ -70,6 +71,7 @@ pub(crate) fn log_rules(linked: &LinkedTopic, past: &[PastTruncation]) -> LinkRu
         discards_truncated: *state == TopicState::Truncating(DrillStop),
         promotion,
         past_truncations: past_truncations.collect(),
+        past_drills: past_drills.map(|it| LeaderEpoch(it.epochs.start)..LeaderEpoch(it.epochs.end)).collect(),
     }
 }
 

@@ -57,8 +57,12 @@ impl Replicas {
         let mut configs = TopicConfigs::new(image, self.node_id, &defaults);
         let earlier = TopicConfigs::new(&before, self.node_id, &earlier_defaults);
         // Configs come first, so that a replica that this update creates is configured only once.
-        for name in self.reconfigured_topics(update, earlier, &mut configs, !Arc::ptr_eq(&earlier_defaults, &defaults))
-        {
+        let has_hold_changed = !Arc::ptr_eq(&earlier_defaults, &defaults);
+        let mut reconfigured = self.reconfigured_topics(update, earlier, &mut configs, has_hold_changed);
+        if image.operations.shared_producer_ids_end() != before.operations.shared_producer_ids_end() {
+            reconfigured.extend(self.topics());
+        }
+        for name in reconfigured {
             self.configure_topic(update, &name, configs.of(&name));
         }
         for &(topic_id, index) in &delta.partitions {
@@ -392,8 +396,10 @@ impl Replicas {
         let image = self.image();
         let mut config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
         config.renamed_at = image.operations.renamed_at((topic.id, name.partition));
+        config.shared_producer_ids_end = image.operations.shared_producer_ids_end().unwrap_or(record::ProducerId(0));
         config.link = image.operations.linked_topic(topic.id).map(|linked| {
-            Box::new(link_rules(&linked, &image.operations.past_link_truncations((topic.id, name.partition))))
+            let past = image.operations.past_link_truncations((topic.id, name.partition));
+            Box::new(link_rules(&linked, name.partition, &past))
         });
         match restore_of(&image, topic).is_some() {
             true => LogConfig { retention_ms: -1, retention_bytes: -1, ..config },

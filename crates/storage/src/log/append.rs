@@ -76,7 +76,7 @@ impl Log {
             return Err(AppendError::Overflow);
         }
         let sequences_start = match &batch.producer {
-            Some(producer) if !state.is_mirrored_retry(producer, batch.max_timestamp) => {
+            Some(producer) if !state.is_mirrored_retry(producer, batch) => {
                 state.forget_foreign_producer(producer.id);
                 state.sequences_start(producer.id)
             }
@@ -313,6 +313,10 @@ fn check_producer(
     }
     match state.producers.check_client(producer, offset, state.verifications.of(producer.id), sequences_start)? {
         ProducerCheck::Append => Ok(None),
+        ProducerCheck::Duplicate(original) if state.is_of_other_producer(producer.id, batch, original.timestamp) => {
+            let (id, sequence, last) = (producer.id, producer.first_sequence, original.last_sequence);
+            Err(ProducerError::OutOfOrder { id, offset, sequence, last }.into())
+        }
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,

@@ -1,15 +1,20 @@
 //! What a log does as the mirror of another cluster's partition, and after its promotion. The log does not know the link.
+use std::ops::Range;
+
 use bytes::Bytes;
 use record::{BatchHeader, BatchView, Batches, LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use super::append::{NewBatch, valid_bytes};
 use super::{Log, LogState};
 use crate::AppendError;
+use crate::batch_validation::Validated;
 use crate::given_up_batches::skipped_offsets_batch;
 use crate::producer_state::ProducerBatch;
 
 /// The widest gap that a mirror fills. It takes one segment for each 2^31 offsets.
 const GAP_MAX: i64 = 1 << 44;
+/// Producers give a batch up long before this, by default after some minutes.
+const RETRY_AGE_MS_MAX: i64 = 3_600_000;
 
 /// The rules for a log whose topic belongs to a cluster link.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -27,6 +32,8 @@ pub struct LinkRules {
     pub promotion: Option<PromotionRules>,
     /// Their epochs and their ends increase.
     pub past_truncations: Vec<PastTruncation>,
+    /// The link has removed all records of these leader epochs, wherever they began.
+    pub past_drills: Vec<Range<LeaderEpoch>>,
 }
 
 static UNLINKED: LinkRules = LinkRules {
@@ -37,6 +44,7 @@ static UNLINKED: LinkRules = LinkRules {
     discards_truncated: false,
     promotion: None,
     past_truncations: Vec::new(),
+    past_drills: Vec::new(),
 };
 
 /// The link has removed the records of all leader epochs below `epoch` from offset `end` on.
@@ -218,8 +226,14 @@ impl LogState {
         self.config().link.as_deref().unwrap_or(&UNLINKED)
     }
 
-    fn missed_truncation(&self) -> Option<&PastTruncation> {
-        self.link_rules().missed_by(self.epochs.latest()?.epoch, self.ends().log_end)
+    fn missed_truncation(&self) -> Option<PastTruncation> {
+        let (rules, last_epoch, log_end) = (self.link_rules(), self.epochs.latest()?.epoch, self.ends().log_end);
+        let drill = rules.past_drills.iter().find(|epochs| epochs.contains(&last_epoch)).and_then(|epochs| {
+            let first = self.epochs.iter().find(|it| epochs.contains(&it.epoch) && it.start < log_end)?;
+            Some(PastTruncation { epoch: epochs.end, end: first.start, is_above_point: true })
+        });
+
+        rules.missed_by(last_epoch, log_end).copied().into_iter().chain(drill).min_by_key(|it| it.end)
     }
 
     pub(crate) fn provisional_from(&self) -> Option<Offset> {
@@ -255,10 +269,21 @@ impl LogState {
     }
 
     /// Whether the batch is the retry of one that the source has appended. Its timestamp tells it from a batch of another
-    /// producer with the same id.
-    pub(super) fn is_mirrored_retry(&self, batch: &ProducerBatch, max_timestamp: Timestamp) -> bool {
+    /// producer with the same id. With LogAppendTime only the age of the original does.
+    pub(super) fn is_mirrored_retry(&self, producer: &ProducerBatch, batch: &Validated) -> bool {
+        let is_retry_of = |original: Timestamp| match batch.log_append_time {
+            Some(now) => now.0.saturating_sub(original.0) <= RETRY_AGE_MS_MAX,
+            None => batch.max_timestamp == original,
+        };
         let is_promoted = self.link_rules().promotion.is_some();
-        is_promoted && self.producers.duplicate_of(batch, Offset::ZERO).is_some_and(|it| it.timestamp == max_timestamp)
+        is_promoted && self.producers.duplicate_of(producer, Offset::ZERO).is_some_and(|it| is_retry_of(it.timestamp))
+    }
+
+    /// Whether a batch with the sequence numbers of one with this timestamp is another producer's, and no retry. The
+    /// timestamps of the broker tell nothing.
+    pub(super) fn is_of_other_producer(&self, id: ProducerId, batch: &Validated, original: Timestamp) -> bool {
+        let has_own_timestamps = batch.log_append_time.is_none() && !original.is_none();
+        id < self.config().shared_producer_ids_end && has_own_timestamps && batch.max_timestamp != original
     }
 
     /// Whether the producer's state may be that of another producer with the same id, at the source.

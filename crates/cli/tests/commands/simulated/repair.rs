@@ -18,7 +18,7 @@ fn segment_of(cluster: &Cluster, id: i32) -> String {
     paths.find(|path| path.contains("/orders-0") && path.ends_with(".log")).unwrap()
 }
 
-fn damage(cluster: &Cluster, id: i32, offsets: impl IntoIterator<Item = i32>) {
+pub fn damage(cluster: &Cluster, id: i32, offsets: impl IntoIterator<Item = i32>) {
     let disk = cluster.hosts[&id].disk();
     let path = segment_of(cluster, id);
     // A later sync would write the pages again.

@@ -40,7 +40,8 @@ fn is_applied(change: &LinkChange, status: Option<&LinkStatus>) -> bool {
     let Some(LinkStatus { link, topics, open_groups, .. }) = status else {
         return matches!(change, LinkChange::Delete { .. } | LinkChange::UndoDemotion);
     };
-    let linked = |name: &str| topics.iter().find(|topic| topic.name == name).map(|topic| &topic.linked);
+    let status_of = |name: &str| topics.iter().find(|topic| topic.name == name);
+    let linked = |name: &str| status_of(name).map(|topic| &topic.linked);
 
     match change {
         LinkChange::Create { .. } | LinkChange::Update { .. } => true,
@@ -60,7 +61,10 @@ fn is_applied(change: &LinkChange, status: Option<&LinkStatus>) -> bool {
         }
         LinkChange::UndoDemotion | LinkChange::Reverse { .. } => link.phase != Phase::Demoted,
         LinkChange::NoteVerified(verified) => {
-            verified.iter().all(|it| linked(&it.name).is_none_or(|linked| !linked.is_in_doubt(link)))
+            verified.iter().all(|it| status_of(&it.topic.name).is_none_or(|topic| topic.needs_verification.is_none()))
+        }
+        LinkChange::NoteDifferent(different) => {
+            different.iter().all(|it| linked(&it.name).is_none_or(|linked| linked.unverified.is_some()))
         }
         LinkChange::Repair(repairs) => {
             repairs.iter().all(|it| linked(&it.topic.name).is_none_or(|linked| linked.version > it.topic.version))

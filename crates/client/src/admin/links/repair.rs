@@ -57,7 +57,11 @@ pub async fn plan(
             false if equal_end < log.end => Some(Truncation::To(equal_end)),
             false => skip_obstacle(&mut reader, &log).await?,
         };
-        equal_ends.extend(truncation.map(|_| (index, if equal_end < log.end { equal_end } else { i64::MAX })));
+        if truncation.is_some() {
+            // A consumer that goes back below the log start offset may be reset to the end.
+            let start = reader.read_offsets(Side::Source).await?.log_start;
+            equal_ends.insert(index, if equal_end < log.end { equal_end.max(start) } else { i64::MAX });
+        }
 
         let removed = truncation.and_then(|truncation| SetAside::of(name, index, &log, truncation));
         keeps_records |= removed.as_ref().map_or(log.end, |removed| removed.from) > log.start;
@@ -73,6 +77,7 @@ pub async fn plan(
     let repair = TopicRepair {
         topic: TopicVersion { name: name.to_owned(), version: topic.linked.version },
         truncations,
+        copies_again,
         equal_ends,
         source_id: first.topic_id,
         source_epoch: topic.linked.source_epoch,
@@ -116,17 +121,25 @@ async fn skip_obstacle(reader: &mut MirrorReader<'_>, log: &Range<i64>) -> Resul
 /// Bisects for the offset that follows the last equal batch. Logs that have diverged do not become equal again.
 async fn last_equal_end(reader: &mut MirrorReader<'_>, mut offsets: Range<i64>) -> Result<Option<i64>, Error> {
     let mut equal_end = None;
-    let mut probe = offsets.end - 1;
+    let (start, mut probe) = (offsets.start, offsets.end - 1);
     while !offsets.is_empty() {
         let compared = compare_from(reader, probe..offsets.end, Extent::OneBatch).await?;
         equal_end = equal_end.max(compared.equal_end);
 
-        // Compaction has changed the oldest batches, so the comparable ones follow them.
+        // Compaction has mostly changed the oldest batches, so the comparable ones follow them.
         match compared.different_at.is_some() || compared.unread.is_some() {
             true => offsets.end = probe,
             false => offsets.start = compared.next_offset,
         }
         probe = offsets.start + (offsets.end - offsets.start) / 2;
+    }
+
+    // It may also have changed just those that were probed.
+    let (mut from, mut distance) = (offsets.end, 1_i64);
+    while equal_end.is_none() && start < from {
+        from = offsets.end.saturating_sub(distance).max(start);
+        equal_end = compare_from(reader, from..offsets.end, Extent::Batches).await?.equal_end;
+        distance = distance.saturating_mul(2);
     }
     Ok(equal_end)
 }

@@ -101,6 +101,7 @@ pub async fn plan(
         repairs.push(TopicRepair {
             topic: TopicVersion { name: topic.name.clone(), version },
             truncations,
+            copies_again: other.needs_new_copy,
             equal_ends: promotion.offsets.clone(),
             source_id: other.id.clone(),
             source_epoch: other.leader_epoch,

@@ -1,11 +1,13 @@
 //! Compares mirrors with their sources: the ends and batches of each partition, and what the link's coordinator compares.
 //! Lag is no difference, so only the offsets that both sides have are read.
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use env::collections::ColdSort;
 use env::join::{BoxedFuture, join_all};
 use private_api::links::{
     CompareLink, Extent, LinkChange, LinkStatus, MirrorBatches, Phase, Side, TopicState, TopicStatus, TopicVersion,
+    VerifiedTopic,
 };
 use protocol::ErrorCode;
 use serde::Serialize;
@@ -36,6 +38,9 @@ pub struct Verification {
     pub not_compared: Vec<String>,
     /// What was not compared because a request has failed.
     pub errors: Vec<String>,
+    /// The topics whose records differ.
+    #[serde(skip)]
+    different_topics: BTreeSet<String>,
 }
 
 /// A partition to compare. `promotion_offset` is where its own records begin, if it is open to producers.
@@ -91,29 +96,21 @@ pub async fn verify(
     }
     [&mut found.differences, &mut found.not_compared, &mut found.errors].into_iter().for_each(|it| it.cold_sort());
 
-    if is_deep && found.differences.is_empty() && found.errors.is_empty() {
-        note_verified(session, status, names).await?;
+    found.note_different(session, status).await;
+    if is_deep && found.errors.is_empty() {
+        found.note_verified(session, status, names).await;
     }
     Ok(found)
 }
 
-/// Allows the promotion of compacted mirrors whose source may have removed tombstones during their first copy.
-async fn note_verified(session: &Session, status: &LinkStatus, names: &[String]) -> Result<(), Error> {
-    let is_awaited = |topic: &&TopicStatus| {
-        let is_compared = names.is_empty() || names.contains(&topic.name);
-
-        // A topic that appears later is a mirror from its first batch on, and only the recovery point shows that it has all.
-        is_compared && topic.linked.is_in_doubt(&status.link) && topic.is_in_point
-    };
-    let version_of = |topic: &TopicStatus| TopicVersion { name: topic.name.clone(), version: topic.linked.version };
-    let topics: Vec<_> = status.topics.iter().filter(is_awaited).map(version_of).collect();
-
-    for topics in topics.chunks(NOTED_TOPICS_MAX) {
-        let change = LinkChange::NoteVerified(topics.to_vec());
-        changes::run(session, &status.name, &change).await?.map_err(|refusal| Error::new(refusal.reasons.join(" ")))?;
-        changes::await_propagation(session, &status.name, &change).await;
-    }
+async fn store(session: &Session, link: &str, change: &LinkChange) -> Result<(), Error> {
+    changes::run(session, link, change).await?.map_err(|refusal| Error::new(refusal.reasons.join(" ")))?;
+    changes::await_propagation(session, link, change).await;
     Ok(())
+}
+
+fn version_of(topic: &TopicStatus) -> TopicVersion {
+    TopicVersion { name: topic.name.clone(), version: topic.linked.version }
 }
 
 /// Also returns the partitions whose keys are still to be compared, with the stable offsets that both sides have.
@@ -188,7 +185,11 @@ impl Verification {
         if let Some((known, id)) = target.topic.linked.source_id.as_ref().zip(source.topic_id.as_ref())
             && known != id
         {
-            self.differences.push(format!("{name} mirrors the topic id {known}, but the source now has {id}."));
+            let text = format!("{name} mirrors the topic id {known}, but the source now has {id}.");
+            match target.topic.linked.state {
+                TopicState::Promoted => self.not_compared.push(text),
+                _ => self.add_difference(target, text),
+            }
             return Ok(None);
         }
         let offsets = self.compare_ends(target, &mirror, &source);
@@ -213,7 +214,10 @@ impl Verification {
                 let (link, topic) = (&target.topic.linked.link, &target.topic.name);
                 let remedy = format!(" If the source is right, run `ottla link repair {link} {topic} --copy-again`.");
                 let remedy = if target.topic.linked.state.is_fetched() { &remedy } else { "" };
-                self.differences.push(format!("{name} has another batch than its source at offset {offset}.{remedy}"));
+                self.add_difference(
+                    target,
+                    format!("{name} has another batch than its source at offset {offset}.{remedy}"),
+                );
                 return Ok(None);
             }
             if let Some(Range { start, end }) = unread {
@@ -239,8 +243,10 @@ impl Verification {
         // The promotion offset is a guess once the records below it are deleted.
         let is_end_known = target.promotion_offset.is_none_or(|offset| offset > mirror.log_start);
         if end > source_end && is_end_known {
-            self.differences
-                .push(format!("{name} is mirrored up to offset {end}, but its source ends at {source_end}."));
+            self.add_difference(
+                target,
+                format!("{name} is mirrored up to offset {end}, but its source ends at {source_end}."),
+            );
         }
         if end < source_end && target.promotion_offset.is_some() {
             let text = format!("The source has the offsets {end} to {source_end} of {name}, which were not mirrored.");
@@ -262,18 +268,54 @@ impl Verification {
             Ok(compared) => {
                 self.keys += compared.key_count;
                 let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
-                self.differences.extend(compared.example_offset.map(|offset| {
-                    format!(
+                if let Some(offset) = compared.example_offset {
+                    let text = format!(
                         "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. \
                          `ottla link repair {link} {topic} --copy-again` copies the topic again."
-                    )
-                }));
+                    );
+                    self.add_difference(target, text);
+                }
             }
             Err(error) => self.errors.push(format!("The keys of {name} cannot be read: {error}.")),
         }
     }
 
+    fn add_difference(&mut self, target: &Target<'_>, text: String) {
+        self.differences.push(text);
+        self.different_topics.insert(target.topic.name.clone());
+    }
+
+    /// Keeps the mirrors that differ in health, and from a promotion.
+    async fn note_different(&mut self, session: &Session, status: &LinkStatus) {
+        let is_different = |it: &&TopicStatus| self.different_topics.contains(&it.name) && it.linked.state.is_fetched();
+        let topics: Vec<_> = status.topics.iter().filter(is_different).map(version_of).collect();
+
+        for topics in topics.chunks(NOTED_TOPICS_MAX) {
+            let stored = store(session, &status.name, &LinkChange::NoteDifferent(topics.to_vec())).await;
+            self.errors.extend(stored.err().map(|error| format!("Health will not show these differences: {error}")));
+        }
+    }
+
+    /// Allows the promotion of the mirrors that have needed this verification.
+    async fn note_verified(&mut self, session: &Session, status: &LinkStatus, names: &[String]) {
+        let is_compared = |topic: &&TopicStatus| names.is_empty() || names.contains(&topic.name);
+        let is_equal = |it: &&TopicStatus| it.needs_verification.is_some() && !self.different_topics.contains(&it.name);
+        let (ready, behind): (Vec<_>, Vec<_>) =
+            status.topics.iter().filter(is_compared).filter(is_equal).partition(|topic| topic.is_verifiable);
+
+        self.errors.extend(behind.iter().map(|TopicStatus { name, .. }| {
+            format!("The mirror {name} had not caught up, so it still needs a verification. Run the command again.")
+        }));
+        for topics in ready.chunks(NOTED_TOPICS_MAX) {
+            let topics =
+                topics.iter().map(|it| VerifiedTopic { topic: version_of(it), unverified: it.linked.unverified });
+            let stored = store(session, &status.name, &LinkChange::NoteVerified(topics.collect())).await;
+            self.errors.extend(stored.err().map(|error| format!("The verification is not stored: {error}")));
+        }
+    }
+
     fn add(&mut self, other: Verification) {
+        self.different_topics.extend(other.different_topics);
         self.partitions += other.partitions;
         self.equal_batches += other.equal_batches;
         self.differences.extend(other.differences);

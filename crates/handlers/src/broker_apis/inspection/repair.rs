@@ -1,21 +1,27 @@
 //! Handles the queries about the repair of damaged records. To read a replica needs ClusterAction. To list a topic's
 //! faulty ranges needs Describe on it, and to give some up needs Delete, as DeleteRecords does.
 use std::ops::Range;
+use std::time::Duration;
 
+use broker_services::channels::controller_channel::Purpose;
+use broker_services::future_combinators::before;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use data_plane::resource_descriptions::Subjects;
+use private_api::admin_messages::{Operation, Response};
 use private_api::cleanup_holds::HoldCleanupLimits;
 use private_api::confirmation::{ConfirmRecords, Confirmed};
 use private_api::health::FaultyRange;
 use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
 use protocol::{ApiKey, ErrorCode};
-use record::{Offset, TopicPartition};
+use record::{Offset, TopicId, TopicPartition};
 use replication::tiering::Tiering;
 
 use super::audit;
 use super::groups::check_is_broker;
 use super::refusal::Refusal;
+
+const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn confirm_records(call: &Call, query: ConfirmRecords) -> Result<Result<Confirmed, String>, Refusal> {
     check_is_broker(call)?;
@@ -35,7 +41,7 @@ pub(super) async fn read_replica(call: &Call, query: ReadReplica) -> Result<Repl
 pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyRange>, Refusal> {
     let api = if query.give_up.is_empty() { ApiKey::ListOffsets } else { ApiKey::DeleteRecords };
     call.check_as(api, On::Topic(&query.topic))?;
-    call.broker.image().topics.by_name(&query.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let topic_id = call.broker.image().topics.by_name(&query.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
     if query.give_up.len().max(query.outcomes.len()) > RANGES_MAX {
         return Err(Refusal::invalid(format!(
             "at most {RANGES_MAX} ranges can be given up, and outcomes stated, at once"
@@ -53,6 +59,10 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         return Err(Refusal::new(ErrorCode::PolicyViolation, text));
     }
 
+    if gives_up && !call.broker.image().operations.has_given_up_offsets(topic_id) {
+        note_give_up(call, topic_id).await;
+    }
+
     // The command renews its consent twice a second, which is no further change.
     let changed = call.broker.replicas.allow_give_up(&query);
     let allowed = query.give_up.iter().filter(|(index, _)| changed.contains(index));
@@ -65,6 +75,17 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         ranges.truncate(RANGES_MAX);
     }
     Ok(ranges)
+}
+
+/// A repair must also work while the quorum is down or runs an earlier release, so a failure does not stop it.
+async fn note_give_up(call: &Call, topic_id: TopicId) {
+    let (clock, operation) = (&*call.broker.env.clock, Operation::NoteGiveUp { topic_id: topic_id.to_string() });
+    let noted = Box::pin(call.broker.controller_channel.run(Purpose::Links, operation));
+
+    let outcome = before(clock, clock.now() + NOTE_TIMEOUT, noted).await;
+    if !matches!(outcome, Some(Ok((_, Some(Response::Accepted(_)))))) {
+        tracing::warn!(%topic_id, "the metadata does not record this give-up; after a link's reversal run `ottla link verify --deep`");
+    }
 }
 
 async fn give_up_remote(call: &Call, tiering: &Tiering, query: &RepairTopic) -> Result<(), Refusal> {

@@ -75,7 +75,7 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
     }
     let Some(transactional_id) = request.transactional_id else {
         let broker = &call.broker;
-        let id = broker.producer_ids.next(broker.node_id.0, broker.epoch()).await?;
+        let id = broker.producer_ids.next(&broker.image(), broker.node_id.0, broker.epoch()).await?;
         return Ok(Producer { id, epoch: ProducerEpoch(0) });
     };
     check_not_reserved(call, transactional_id)?;

@@ -17,6 +17,7 @@ impl Cursor {
     /// Compares the last of these batches that lies below the mirror's end. The source may have lost records before it was
     /// compacted, and then differs from some offset on. Without such a batch, the search goes further back than `from`.
     pub(super) async fn search(&mut self, records: &[u8], from: Offset, now: Instant) -> Result<(), FetchError> {
+        self.is_last_batch_compacted = true;
         let log = self.mirror.replica.log();
         let start = self.mirror.progress.lock().source_log_start.max(log.ends().log_start);
         let batches = Batches::new(records).map_while(Result::ok);

@@ -1,6 +1,7 @@
 //! Where a mirror goes on in its source's log. A new cursor first fetches the mirror's last batch again, and compares
 //! the two. A source that differs stops the mirror, which may have the only copy of its records.
 mod appends;
+mod compaction;
 mod continuity;
 
 use std::ops::Range;
@@ -18,7 +19,8 @@ use protocol::{ErrorCode, Records};
 use record::{BatchError, BatchView, Batches, LeaderEpoch, Offset};
 use replication::partition::AppendError;
 
-pub(crate) use self::appends::COMPACTED_LAG_MS_MIN;
+pub(super) use self::compaction::ABSENCE_MS_MAX;
+pub(crate) use self::compaction::COMPACTED_LAG_MS_MIN;
 use super::mirror::Mirror;
 use crate::batch_reads;
 use crate::context::Context;
@@ -32,6 +34,8 @@ pub(super) struct Cursor {
     mirror: Arc<Mirror>,
     /// The mirror's log end offset.
     end: Offset,
+    /// What that was when this cursor was opened.
+    first_end: Offset,
     position: Position,
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
@@ -39,6 +43,8 @@ pub(super) struct Cursor {
     /// The source's leader epoch of the mirror's last batch. It is unknown after a repair or a reversal, and
     /// for a product without leader epochs.
     source_epoch: Option<LeaderEpoch>,
+    /// Whether the mirror's last batch could not be compared. A source from a snapshot of its disks may have had another.
+    is_last_batch_compacted: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -78,8 +84,16 @@ impl Cursor {
             || context.image().operations.link_source_epoch((mirror.rules.id, mirror.index())).map(LeaderEpoch);
         let fetched = mirror.progress.lock().source_epoch;
         let source_epoch = fetched.or_else(stored).filter(|epoch| !epoch.is_none());
-        let (end, position) = (ends.log_end, Position::Following);
-        let mut cursor = Cursor { mirror, end, position, source_end: None, empty_since: None, source_epoch };
+        let mut cursor = Cursor {
+            mirror,
+            end: ends.log_end,
+            first_end: ends.log_end,
+            position: Position::Following,
+            source_end: None,
+            empty_since: None,
+            source_epoch,
+            is_last_batch_compacted: false,
+        };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
             return Err(cursor.stop("was elected before it had all values of its compacted log", true));
@@ -150,9 +164,17 @@ impl Cursor {
     }
 
     /// `is_empty` says that a request for this partition alone has got no batch and no error.
-    pub fn note_probe(&mut self, is_empty: bool, now: Instant) {
+    pub fn note_probe(&mut self, context: &Context, is_empty: bool) -> Result<(), FetchError> {
+        let now = context.now();
         if is_empty && !matches!(self.position, Position::Following | Position::Skipping(_)) {
-            return self.begin_validation(now);
+            self.begin_validation(now);
+            return Ok(());
+        }
+
+        // The recovery point may pass the gap, after which the mirror counts as caught up.
+        let passed_end = self.end.max(self.mirror.progress.lock().point_offset);
+        if is_empty && self.end > Offset::ZERO && self.source_end > Some(passed_end) {
+            self.require_unverified_mark(context.wall_ms())?;
         }
 
         self.empty_since = (!is_empty).then_some(now);
@@ -164,6 +186,7 @@ impl Cursor {
                 FetchState::Ok
             });
         }
+        Ok(())
     }
 
     /// Appends the batches of a response, and returns their size.

@@ -1,5 +1,5 @@
 //! Fetches mirrors from one broker of the source, as a `read_uncommitted` consumer with one fetch session.
-mod inquiries;
+mod lookups;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ impl Fetcher {
                 self.check_starts(&connection, partitions).await.map_err(|error| source.describe(&error))?;
                 check_starts_at = context.now() + START_CHECK_INTERVAL;
             }
-            Box::pin(self.inquire(&connection, partitions, &in_doubt))
+            Box::pin(self.look_up(&connection, partitions, &in_doubt))
                 .await
                 .map_err(|error| source.describe(&error))?;
             if !throttle.is_zero() {
@@ -153,6 +153,7 @@ impl Fetcher {
             return Vec::new();
         }
         partitions.session.answered(response.session_id);
+        partitions.note_response(context.wall_ms());
 
         // A throttled response is empty. Kafka before 2.6 throttles one that exceeds the quota's window every time.
         if response.throttle_time_ms > 0 && response.responses.is_empty() {
@@ -180,8 +181,8 @@ impl Fetcher {
                 if cursor.epoch_to_validate().is_some() {
                     partitions.unvalidated.insert(key.clone());
                 }
-                if cursor.doubted_transaction().is_some() {
-                    partitions.with_doubts.insert(key.clone());
+                if cursor.unconfirmed_transaction().is_some() {
+                    partitions.with_unconfirmed_transactions.insert(key.clone());
                 }
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());

@@ -75,7 +75,8 @@ impl Scenario {
 
         // Each of the hundreds of tiny objects would cost three round trips, and the clusters were just compared.
         let is_slow = self.plan.has(Feature::Tiering) && self.plan.has(Feature::Distance);
-        let depth = if is_slow { "" } else { " --deep" };
+        let topics = self.client(self.standby()).link_status().await.map(|status| status.topics).unwrap_or_default();
+        let depth = if is_slow && topics.iter().all(|it| it.needs_verification.is_none()) { "" } else { " --deep" };
         self.command(self.standby(), &format!("link verify {LINK}{depth}")).await?;
         self.history.state().change_survival(Survival::Acknowledged, Survival::Mirrored);
 

@@ -11,8 +11,18 @@ use crate::operator::{Failure, cli_commands, within};
 impl Scenario {
     /// Repeats a command until it succeeds. `arguments` lack the word `ottla` and the bootstrap servers.
     pub(super) async fn command(&self, site: Site, arguments: &str) -> Result<(), Failure> {
-        within!(self, WAIT_MAX, self.attempt(site, arguments).await)
+        within!(self, WAIT_MAX, self.attempt_and_verify(site, arguments).await)
             .map_err(|output| Failure::new("a command fails", format!("in {site:?}: {arguments}\n{output}")))
+    }
+
+    /// Runs the verification that a refusal asks for, before the command is repeated.
+    async fn attempt_and_verify(&self, site: Site, arguments: &str) -> Result<(), String> {
+        let verification = format!("link verify {LINK} --deep");
+        let result = self.attempt(site, arguments).await;
+        if result.as_ref().is_err_and(|output| output.contains(&verification)) {
+            self.attempt(site, &verification).await?;
+        }
+        result
     }
 
     /// Like [`Self::command`], but the first attempt may be killed.

@@ -145,6 +145,23 @@ fn a_topic_that_the_source_has_always_hidden_is_not_left_behind() {
 }
 
 #[test]
+fn a_link_that_cannot_list_all_names_must_be_told_them() {
+    with_sites(1, &SASL, async |source, target| {
+        fill(&source).await;
+        source.ok("group seek readers --to 1 --topic orders").await;
+        source.ok("acl add --allow User:link --operation read,describe-configs --topic orders").await;
+        source.ok("acl add --allow User:link --operation describe --group readers").await;
+        use_password(&source, &target, "right-sesame").await;
+
+        target.expect("link create dr", 1, "name them with --topics").await;
+        target.expect("link create dr --topics orders", 1, "name them with --groups").await;
+        target.ok("link create dr --topics orders --groups readers").await;
+        target.ok("link promote dr").await;
+        assert_eq!(target.offsets("readers").await, json!([1]));
+    });
+}
+
+#[test]
 fn a_raise_of_delete_retention_does_not_hide_a_tombstone_that_a_waiting_mirror_has_missed() {
     with_sites(
         1,
@@ -393,5 +410,21 @@ fn a_topic_or_a_group_that_exists_is_reported_and_left_alone() {
         source.write("invoices", 0, "late").await;
         standby.until_finding("link-writes-on-both-sides", &["invoices", "ottla link reverse dr"]).await;
         standby.expect("link verify dr", 0, "offsets 2 to 3 of invoices/0, which were not mirrored").await;
+    });
+}
+
+#[test]
+fn the_acls_stay_while_the_source_has_none_of_the_mirrored_topics() {
+    with_sites(1, &AUTHORIZER, async |source, standby| {
+        source.ok("topic create orders -p 1").await;
+        source.ok("acl add --allow User:billing --operation read --topic orders").await;
+        standby.ok("link create dr --acls").await;
+        standby.catch_up().await;
+
+        source.ok("topic delete orders").await;
+        source.ok("acl add --allow User:link --operation read --topic *").await;
+        source.ok("acl remove --allow User:billing --operation read --topic orders").await;
+        standby.until_finding("link-incomplete", &["may have lost its ACLs"]).await;
+        standby.expect("acl list", 0, "User:billing").await;
     });
 }

@@ -5,16 +5,16 @@ use private_api::links::{LinkChange, LinkSettings, SourceCluster};
 use super::sites::{assert_mirrored, back_up, disconnect, expect_set_aside, restore, with_sites};
 use crate::simulated::cluster::Cluster;
 
-const CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=1000"];
+pub const CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=1000"];
 
-async fn create_prices(source: &Cluster) {
+pub async fn create_prices(source: &Cluster) {
     let configs = "--set cleanup.policy=compact --set segment.ms=5000 --set min.cleanable.dirty.ratio=0";
     source.ok(&format!("topic create prices -p 1 {configs}")).await;
     source.write("prices", 0, "a=1").await;
 }
 
 /// Closes the active segment, and waits until compaction has removed the record at this offset.
-async fn compact(cluster: &Cluster, offset: i64) {
+pub async fn compact(cluster: &Cluster, offset: i64) {
     cluster.sleep(6).await;
     cluster.write("prices", 0, "z=1").await;
     let is_compacted = async || !cluster.records("prices").await.contains(&format!("0@{offset}:"));
@@ -27,7 +27,7 @@ async fn restart(cluster: &Cluster) {
 }
 
 /// No simulated source runs Kafka, so the link is created again as `check` would describe one.
-async fn link_to_kafka(target: &Cluster, lacks_delete_horizons: bool, bytes_per_second_max: Option<u64>) {
+pub async fn link_to_kafka(target: &Cluster, lacks_delete_horizons: bool, bytes_per_second_max: Option<u64>) {
     target.create_link().await;
     let link = links::find(&target.session(), "dr").await.unwrap().link;
     target.ok("link delete dr --delete-mirrors").await;
@@ -40,7 +40,7 @@ async fn link_to_kafka(target: &Cluster, lacks_delete_horizons: bool, bytes_per_
 
 /// Leaves the paused mirror with `b=1` at offset 1, and the source without it. Its leader epoch is lost too, unless the
 /// source is to use that again.
-async fn lose_record(source: &Cluster, standby: &Cluster, reuses_epoch: bool) {
+pub async fn lose_record(source: &Cluster, standby: &Cluster, reuses_epoch: bool) {
     create_prices(source).await;
     let backup = back_up(source).await;
     source.write("prices", 0, "b=1").await;
@@ -240,5 +240,24 @@ fn a_first_copy_that_has_had_two_leaders_at_kafka_needs_a_deep_verification() {
         new.expect("link promote dr --wait 10s", 11, "may have missed tombstones").await;
         new.ok("link verify dr --deep").await;
         new.ok("link promote dr").await;
+    });
+}
+
+#[test]
+fn a_new_copy_lowers_a_group_only_to_the_last_batch_that_compaction_has_left_equal() {
+    with_sites(1, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        source.write("prices", 0, "b=1 c=1 d=1").await;
+        standby.create_link().await;
+        standby.ok("group seek local --to 4 --topic prices").await;
+
+        standby.ok("link pause dr").await;
+        source.write("prices", 0, "d=2").await;
+        compact(&source, 3).await;
+        expect_set_aside();
+        standby.ok("link repair dr prices --copy-again").await;
+        standby.ok("link resume dr").await;
+        standby.catch_up().await;
+        assert_eq!(standby.offsets("local").await, serde_json::json!([3]));
     });
 }

@@ -9,7 +9,9 @@ use protocol::offset_for_leader_epoch_request::{
 use serde_json::json;
 use sim_cluster::fault_errors;
 
-use super::sites::{assert_mirrored, back_up, disconnect, expect_set_aside, restore, with_sites, with_tiered_sites};
+use super::sites::{
+    assert_mirrored, back_up, cut_power, disconnect, expect_set_aside, restore, with_sites, with_tiered_sites,
+};
 use crate::simulated::cluster::Cluster;
 
 const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
@@ -26,16 +28,6 @@ async fn lose_tail(east: &Cluster, west: &Cluster, configs: &str) {
     west.ok("link failover dr").await;
     east.world.heal();
     expect_set_aside();
-}
-
-/// Cuts the power of all brokers, so that the next election compares their logs and consults the bucket.
-async fn restart(cluster: &Cluster) {
-    fault_errors::OUTAGE.expect();
-    for id in cluster.hosts.keys() {
-        cluster.kill(*id).await;
-    }
-    cluster.start(cluster.hosts.keys().copied()).await;
-    cluster.sleep(30).await;
 }
 
 /// Returns the leader epoch of `orders-0`, and the offset at which a client is told that `epoch` has ended.
@@ -60,7 +52,7 @@ fn an_election_after_a_reversal_takes_no_lost_record_from_the_bucket() {
             east.ok("link reverse dr").await;
             east.catch_up().await;
 
-            restart(&east).await;
+            cut_power(&east).await;
             assert_eq!(east.records("orders").await, "0@0:a 0@1:b");
             west.write("orders", 0, "k=c").await;
             assert_mirrored(&west, &east, "orders").await;
@@ -98,7 +90,7 @@ fn a_reversal_keeps_the_uploaded_records_below_a_lost_tail_that_has_left_the_dis
             east.sleep(10).await;
             assert_mirrored(&west, &east, "orders").await;
         }
-        restart(&east).await;
+        cut_power(&east).await;
         assert_eq!(east.records("orders").await, "0@0:a 0@1:b 0@4:c 0@5:d 0@6:d 0@7:d");
     });
 }

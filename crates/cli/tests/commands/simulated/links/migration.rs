@@ -218,7 +218,9 @@ fn a_promoted_topic_that_is_deleted_is_mirrored_again_only_if_the_source_has_a_n
         source.ok("topic delete orders").await;
         source.ok("topic create orders -p 1").await;
         source.write("orders", 0, "new").await;
-        target.sleep(5).await;
+
+        // What the link leaves out is tried again every 10 s.
+        target.sleep(15).await;
         assert_mirrored(&source, &target, "orders").await;
     });
 }
@@ -285,4 +287,57 @@ async fn hinted_leader(cluster: &Cluster, leader_epoch: Option<i32>) -> i32 {
     let partition = &response.responses[0].partitions[0];
     assert_ne!(partition.error_code, 0);
     partition.current_leader.leader_id
+}
+
+#[test]
+fn a_migration_in_waves_leaves_no_offsets_behind() {
+    with_sites(1, &[], async |old, new| {
+        for topic in ["orders", "clicks"] {
+            old.ok(&format!("topic create {topic} -p 1")).await;
+            old.write(topic, 0, "a b c").await;
+            old.ok(&format!("group seek shop --to 1 --topic {topic}")).await;
+        }
+        old.ok("group seek audit --to 2 --topic orders").await;
+        old.ok("group seek reports --to 1 --topic orders").await;
+
+        new.ok("link create dr --topics orders --groups shop|reports").await;
+        new.catch_up().await;
+        new.ok("link promote dr --topic orders").await;
+        old.ok("group seek reports --to 3 --topic orders").await;
+
+        new.ok("link alter dr --topics .* --groups .*").await;
+        new.until_finding("link-incomplete", &["reports, shop", "higher offsets at the source"]).await;
+        new.expect("link promote dr --wait 10s", 11, "reports").await;
+        new.ok("group seek reports --to 3 --topic orders").await;
+        new.ok("group seek shop --to 1 --topic clicks").await;
+        new.ok("link promote dr").await;
+        assert_eq!((new.offsets("shop").await, new.offsets("audit").await), (json!([1, 1]), json!([2])));
+    });
+}
+
+#[test]
+fn a_promotion_waits_for_records_that_the_source_has_acknowledged_below_its_min_isr() {
+    with_sites(3, &[], async |old, new| {
+        old.ok("topic create orders -p 1 --set min.insync.replicas=2").await;
+        old.ok("partition move orders --to 2,3 --force").await;
+        new.create_link().await;
+        old.stop(3).await;
+        old.ok("bench produce orders -n 1 --acks 1").await;
+
+        new.expect("link promote dr --wait 20s", 11, "above its high watermark").await;
+        old.start([3]).await;
+        new.ok("link promote dr").await;
+        assert!(new.records("orders").await.starts_with("0@0:"));
+    });
+}
+
+#[test]
+fn a_promotion_warns_of_a_group_that_lacks_the_offset_of_a_partition() {
+    with_sites(1, &[], async |old, new| {
+        old.ok("topic create orders -p 1").await;
+        old.ok("group seek readers --to 0 --topic orders").await;
+        old.ok("topic add-partitions orders --total 2").await;
+        new.create_link().await;
+        new.expect("link promote dr", 0, "readers has no offset for orders-1").await;
+    });
 }

@@ -7,3 +7,4 @@ mod other_features;
 mod sites;
 mod stale_replicas;
 mod standby;
+mod unverified_mirrors;

@@ -86,6 +86,16 @@ pub async fn restore(source: &Cluster, backup: env::sim::disk::Disk) {
     source.start([1]).await;
 }
 
+/// Cuts the power of all brokers, so that the next election compares their logs and consults the bucket.
+pub async fn cut_power(cluster: &Cluster) {
+    sim_cluster::fault_errors::OUTAGE.expect();
+    for id in cluster.hosts.keys() {
+        cluster.kill(*id).await;
+    }
+    cluster.start(cluster.hosts.keys().copied()).await;
+    cluster.sleep(30).await;
+}
+
 /// Asserts that both clusters have the same records at the same offsets, and that `verify` agrees.
 pub async fn assert_mirrored(source: &Cluster, standby: &Cluster, topic: &str) {
     standby.catch_up().await;

@@ -1,10 +1,12 @@
 //! Tests that the records which a link has truncated return neither from a replica that was down, nor from a bucket whose
 //! head is rebuilt.
+use std::path::Path;
+
 use serde_json::json;
-use sim_cluster::fault_errors;
+use sim_cluster::{DATA, fault_errors};
 use tier::simulated_store::SimulatedStore;
 
-use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use super::sites::{assert_mirrored, cut_power, disconnect, expect_set_aside, with_sites, with_tiered_sites};
 use crate::simulated::cluster::Cluster;
 
 const PLAIN: &str = "--set cleanup.policy=delete";
@@ -49,15 +51,19 @@ async fn write_in_drill(west: &Cluster) {
 
 /// Elects broker 3, which has been down, in the place of broker 2. It has time to compact its log before that.
 async fn elect_stale_replica(cluster: &Cluster) {
-    cluster.kill(2).await;
-    cluster.start([3]).await;
+    swap_leader(cluster, 2, 3).await;
+}
+
+async fn swap_leader(cluster: &Cluster, old: i32, new: i32) {
+    cluster.kill(old).await;
+    cluster.start([new]).await;
     cluster.sleep(30).await;
 
     let is_elected = async || {
         cluster.run("partition elect orders --unclean --yes").await;
-        cluster.json("partition list orders").await[0]["leader"] == json!(3)
+        cluster.json("partition list orders").await[0]["leader"] == json!(new)
     };
-    cluster.until("broker 3 leads", is_elected).await;
+    cluster.until("the stale replica leads", is_elected).await;
     cluster.sleep(5).await;
 }
 
@@ -70,15 +76,6 @@ fn lose_heads(store: &SimulatedStore, is_damage: bool) {
             store.lose(key);
         }
     }
-}
-
-/// Cuts the power of all brokers, so that the next election consults the bucket.
-async fn restart(cluster: &Cluster) {
-    for id in 1..=3 {
-        cluster.kill(id).await;
-    }
-    cluster.start(1..=3).await;
-    cluster.sleep(30).await;
 }
 
 #[test]
@@ -122,6 +119,47 @@ fn a_mirror_goes_on_from_a_replica_that_has_missed_many_drills() {
         elect_stale_replica(&west).await;
         assert_eq!(west.records("orders").await, east.records("orders").await);
         assert_mirrored(&east, &west, "orders").await;
+    });
+}
+
+#[test]
+fn the_records_of_a_drill_do_not_return_from_a_replica_on_which_it_began_earlier() {
+    with_sites(3, &[], async |east, west| {
+        mirror(&east, &west, PLAIN).await;
+        place(&west).await;
+        west.stop(3).await;
+        east.write("orders", 0, "b c").await;
+        west.catch_up().await;
+
+        // The drill has the offset 1 on broker 3, and ends at offset 3 on broker 2.
+        west.ok("link drill start dr").await;
+        swap_leader(&west, 2, 3).await;
+        west.write("orders", 0, "drill").await;
+        swap_leader(&west, 3, 2).await;
+        west.ok("link drill stop dr").await;
+        west.ok("link failover dr").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@1:b 0@2:c");
+
+        elect_stale_replica(&west).await;
+        assert_eq!(west.records("orders").await, "0@0:a");
+    });
+}
+
+#[test]
+fn a_topic_that_has_ended_its_drill_late_is_outside_the_points_that_were_committed_meanwhile() {
+    with_sites(3, &[], async |east, west| {
+        mirror(&east, &west, PLAIN).await;
+        west.ok("partition move orders --to 3 --force").await;
+        west.ok("link drill start dr").await;
+        west.stop(3).await;
+        west.run("link drill stop dr").await;
+        east.write("orders", 0, "b").await;
+        west.sleep(30).await;
+
+        disconnect(&east, &west);
+        west.start([3]).await;
+        west.until("the topic is a mirror", async || west.topic_state("orders").await == json!("mirror")).await;
+        west.expect("link failover dr --dry-run", 0, "outside of the recovery point").await;
     });
 }
 
@@ -182,7 +220,7 @@ fn a_reversal_waits_until_a_lost_head_is_rebuilt_and_then_truncates_it() {
             east.ok(&format!("{REBUILD_HEAD} --yes")).await;
             east.catch_up().await;
 
-            restart(&east).await;
+            cut_power(&east).await;
             assert_eq!(east.records("orders").await, "0@0:a");
             assert!(health.contains(REBUILD_HEAD), "{health}");
             west.write("orders", 0, "l=b").await;
@@ -193,9 +231,43 @@ fn a_reversal_waits_until_a_lost_head_is_rebuilt_and_then_truncates_it() {
 }
 
 #[test]
-fn no_election_takes_a_lost_tail_from_a_head_that_is_rebuilt_after_the_reversal() {
+fn no_election_takes_a_lost_tail_from_a_head_that_is_rebuilt_without_a_leader() {
     with_tiered_sites(async |east, west, store| {
-        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+        mirror(&east, &west, TIERED).await;
+        lose_tail(&east, &west).await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
+
+        // A replica without its log takes the partition from the bucket, as after a cluster restore.
+        east.ok("partition move orders --to 3 --force").await;
+        east.stop(3).await;
+        let disk = east.hosts[&3].disk();
+        let segment = disk
+            .files()
+            .into_iter()
+            .map(|(path, _)| path)
+            .find(|path| path.starts_with(&format!("{DATA}/orders-0")))
+            .unwrap();
+        env::disk::remove_dir_all(&disk, Path::new(&segment).parent().unwrap()).unwrap();
+        lose_heads(&store, true);
+        fault_errors::CORRUPTION.expect();
+        sim_cluster::expect_errors(&["head"]);
+        east.start([3]).await;
+        east.sleep(120).await;
+        east.ok(&format!("{REBUILD_HEAD} --yes")).await;
+
+        east.sleep(60).await;
+        assert_eq!(east.records("orders").await, "0@0:a");
+        west.write("orders", 0, "b").await;
+        assert_mirrored(&west, &east, "orders").await;
+        east.sleep(10).await;
+        east.ok("tier verify orders").await;
+    });
+}
+
+#[test]
+fn a_head_that_is_rebuilt_after_the_reversal_lacks_the_lost_tail() {
+    with_tiered_sites(async |east, west, store| {
         mirror(&east, &west, TIERED).await;
         lose_tail(&east, &west).await;
         east.ok("link reverse dr").await;
@@ -203,9 +275,12 @@ fn no_election_takes_a_lost_tail_from_a_head_that_is_rebuilt_after_the_reversal(
 
         // The objects of the tail stay for the delete delay, and only the head says that they are discarded.
         lose_heads(&store, true);
-        east.ok(&format!("{REBUILD_HEAD} --yes")).await;
+        let rebuilt = east.expect(&format!("{REBUILD_HEAD} --yes"), 0, "").await.out;
+        assert!(!rebuilt.contains("0 to 3"), "{rebuilt}");
+        east.sleep(30).await;
+        east.ok("tier verify orders").await;
 
-        restart(&east).await;
+        cut_power(&east).await;
         assert_eq!(east.records("orders").await, "0@0:a");
         west.write("orders", 0, "b").await;
         assert_mirrored(&west, &east, "orders").await;

@@ -319,3 +319,107 @@ fn a_deletion_that_the_standby_has_not_followed_yet_stops_no_mirror_after_a_chan
         });
     }
 }
+
+#[test]
+fn a_reversal_after_a_demotion_takes_the_options_of_the_other_side() {
+    with_sites(1, &AUTHORIZER, async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.ok("link create dr --acls --set min.insync.replicas=1").await;
+        west.catch_up().await;
+        west.ok("link failover dr").await;
+
+        east.ok("link demote dr --topics orders").await;
+        east.ok("link reverse dr").await;
+        let mut settings = west.json("link status dr").await["link"]["settings"].clone();
+        settings["topics"]["included"] = json!(["orders"]);
+        assert_eq!(east.json("link status dr").await["link"]["settings"], settings);
+    });
+}
+
+#[test]
+fn a_drill_leaves_an_active_cluster_healthy_that_was_promoted_before() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+        east.catch_up().await;
+
+        east.ok("link drill start dr").await;
+        east.write("orders", 0, "drill").await;
+        west.sleep(90).await;
+        assert_eq!(west.json("link status dr").await["problems"], json!([]));
+    });
+}
+
+#[test]
+fn the_active_cluster_is_not_reversed_after_the_first_failover() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+
+        west.expect("link reverse dr", 1, "on the other cluster").await;
+        west.write("orders", 0, "a").await;
+    });
+}
+
+#[test]
+fn a_topic_that_was_kept_after_a_reversal_does_not_pass_for_a_new_one_of_its_name() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a b c").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        west.ok("topic delete orders").await;
+        east.ok("link reverse dr").await;
+        east.ok("link promote dr --topic orders").await;
+
+        west.ok("topic create orders -p 1").await;
+        west.write("orders", 0, "x").await;
+        east.until_finding("link-incomplete", &["an earlier topic of that name"]).await;
+        east.expect(&format!("link switchover dr --source-bootstrap-server {}", west.address()), 11, "orders").await;
+    });
+}
+
+#[test]
+fn a_cluster_becomes_a_standby_again_after_a_failover_that_is_called_off() {
+    for deletes_first in [true, false] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            east.register("Letter").await;
+            west.create_link().await;
+            west.ok("link failover dr").await;
+            east.write("orders", 0, "a").await;
+
+            west.ok("link delete dr").await;
+            west.ok("schema release --yes").await;
+            if !deletes_first {
+                west.expect("link create dr", 0, "a topic of that name exists here").await;
+                west.until_finding("link-incomplete", &["orders"]).await;
+            }
+            west.ok("topic delete orders").await;
+            west.ok("topic delete _schemas --yes").await;
+            west.ok("link create dr").await;
+
+            west.sleep(20).await;
+            assert_mirrored(&east, &west, "orders").await;
+            assert_eq!(west.json("link status dr").await["problems"], json!([]));
+        });
+    }
+}
+
+#[test]
+fn a_promoted_topic_that_is_deleted_is_reported_until_it_is_excluded_and_can_then_be_mirrored_again() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        west.ok("link promote dr --topic orders").await;
+        west.ok("topic delete orders").await;
+        east.write("orders", 0, "a").await;
+        west.until_finding("link-incomplete", &["orders", "promoted here and then deleted"]).await;
+
+        west.ok("link alter dr --exclude-topics orders").await;
+        west.ok("link alter dr --exclude-topics other").await;
+        assert_mirrored(&east, &west, "orders").await;
+    });
+}

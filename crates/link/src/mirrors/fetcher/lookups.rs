@@ -19,7 +19,7 @@ use crate::source::{REQUEST_TIMEOUT, catalog};
 
 impl Fetcher {
     /// `in_doubt` are the partitions whose bounds at the source must decide how they go on.
-    pub(super) async fn inquire(
+    pub(super) async fn look_up(
         &self,
         connection: &Connection,
         partitions: &mut Partitions,
@@ -83,7 +83,11 @@ impl Fetcher {
             if cursor.may_be_in_gap(now) {
                 let position = SourcePosition { topic: &key.0, index: key.1, leader_epoch: target.leader_epoch };
                 let read = batch_reads::fetch(connection, position, from.0, Extent::OneBatch, Duration::ZERO).await?;
-                cursor.note_probe(read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty())), now);
+                let is_empty = read.is_ok_and(|read| read.parts.iter().all(|part| part.is_empty()));
+                if let Err(error) = cursor.note_probe(self.context(), is_empty) {
+                    self.handle_error(partitions, key, error);
+                    continue;
+                }
             }
             partitions.changed.extend((cursor.fetch_offset() != from).then(|| key.clone()));
             partitions.unvalidated.extend(cursor.epoch_to_validate().map(|_| key.clone()));
@@ -124,9 +128,9 @@ impl Fetcher {
         connection: &Connection,
         partitions: &mut Partitions,
     ) -> Result<(), CallError> {
-        for key in std::mem::take(&mut partitions.with_doubts) {
+        for key in std::mem::take(&mut partitions.with_unconfirmed_transactions) {
             while let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get(&key)
-                && let Some(from) = cursor.doubted_transaction()
+                && let Some(from) = cursor.unconfirmed_transaction()
             {
                 let position = partitions.position_of(&key);
                 let outcome =

@@ -1,0 +1,140 @@
+//! Tests that a mirror which may differ from its source shows in health, and is promoted only after `verify --deep`.
+use serde_json::json;
+
+use super::compacted_sources::{CLEANER, compact, create_prices, link_to_kafka, lose_record};
+use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites};
+use crate::simulated::cluster::Cluster;
+use crate::simulated::repair::damage;
+
+const VERIFY: &str = "ottla link verify dr --deep";
+
+/// Follows the advice of health and of `verify`, which must lead to an equal mirror.
+async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &str, cause: &str) {
+    standby.until_finding("link-incomplete", &[topic, cause, VERIFY]).await;
+    standby.expect(&format!("link switchover dr --source-bootstrap-server {}", source.address()), 11, cause).await;
+
+    standby.catch_up().await;
+    standby.expect("link verify dr --deep", 1, &format!("ottla link repair dr {topic} --copy-again")).await;
+    standby.until_finding("link-incomplete", &[topic, "differed from the source"]).await;
+
+    expect_set_aside();
+    standby.ok(&format!("link repair dr {topic} --copy-again")).await;
+    standby.catch_up().await;
+    assert_eq!(standby.json("link status dr").await["problems"], json!([]));
+    assert_mirrored(source, standby, topic).await;
+}
+
+/// Deletes the key `a`, and waits until its tombstone is gone.
+async fn purge(source: &Cluster) {
+    source.write("prices", 0, "a=").await;
+    let is_purged = async || {
+        source.sleep(6).await;
+        source.write("prices", 0, "z=1").await;
+        source.sleep(2).await;
+        !source.records("prices").await.contains("0@1:")
+    };
+    source.until("the tombstone is gone", is_purged).await;
+}
+
+#[test]
+fn a_purge_that_the_link_has_not_seen_is_found() {
+    with_sites(3, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        standby.create_link().await;
+
+        disconnect(&source, &standby);
+        source.sleep(10).await;
+        source.ok("config set topic prices delete.retention.ms=100 --yes").await;
+        purge(&source).await;
+        source.ok("config set topic prices delete.retention.ms=86400000 --yes").await;
+        source.world.heal();
+
+        assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
+    });
+}
+
+#[test]
+fn a_short_pause_that_outlasts_a_tombstone_is_found() {
+    with_sites(3, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        source.ok("config set topic prices delete.retention.ms=100 --yes").await;
+        standby.create_link().await;
+
+        standby.ok("link pause dr").await;
+        purge(&source).await;
+        standby.ok("link resume dr").await;
+
+        assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
+    });
+}
+
+#[test]
+fn a_lost_key_of_a_source_that_uses_its_leader_epochs_again_is_found() {
+    with_sites(1, &CLEANER, async |source, standby| {
+        lose_record(&source, &standby, true).await;
+        source.write("prices", 0, "c=1 c=2").await;
+        compact(&source, 1).await;
+        source.sleep(10).await;
+        standby.ok("link resume dr").await;
+
+        assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
+    });
+}
+
+#[test]
+fn an_absence_calls_for_a_verification_only_if_compaction_has_passed_the_mirror() {
+    with_sites(3, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        standby.create_link().await;
+
+        for (words, is_overtaken) in [("b=1", false), ("c=1 c=2", true)] {
+            standby.ok("link pause dr").await;
+            source.write("prices", 0, words).await;
+            if is_overtaken {
+                compact(&source, 2).await;
+            }
+            source.sleep(120).await;
+            standby.ok("link resume dr").await;
+            standby.catch_up().await;
+            assert_eq!(standby.json("link status dr").await["problems"] != json!([]), is_overtaken);
+        }
+
+        standby.expect("link promote dr --wait 10s", 11, VERIFY).await;
+        standby.ok("link verify dr --deep").await;
+        standby.ok("link promote dr").await;
+    });
+}
+
+#[test]
+fn a_verification_before_the_end_of_the_copy_does_not_count() {
+    with_sites(1, &[], async |old, new| {
+        link_to_kafka(&new, true, Some(20)).await;
+        new.catch_up().await;
+        create_prices(&old).await;
+        old.write("prices", 0, &["b=1"; 20].join(" ")).await;
+        new.sleep(20).await;
+
+        assert_ne!(new.run("link verify dr --deep --topic prices").await.code, 0);
+        new.ok("link alter dr --no-rate").await;
+        new.catch_up().await;
+        new.expect("link promote dr --wait 10s", 11, VERIFY).await;
+    });
+}
+
+#[test]
+fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal() {
+    with_sites(3, &[], async |east, west| {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.fill("orders", "-p 1 -r 3", 128).await;
+        west.create_link().await;
+
+        (1..=3).for_each(|id| damage(&east, id, [3]));
+        east.expect("topic verify orders", 10, "").await;
+        east.sleep(15).await;
+        east.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+
+        assert_found_and_repaired(&west, &east, "orders", "given up here").await;
+    });
+}
