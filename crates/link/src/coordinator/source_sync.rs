@@ -115,7 +115,8 @@ impl SourceSync {
                     if linked.state == TopicState::Promoted
                         && is_replaced(linked.source_id.as_ref(), found.id.as_ref()) =>
                 {
-                    let text = "an earlier topic of that name was promoted here; leave the new one out with --exclude-topics, or delete the local one if it is no longer used";
+                    let text = "an earlier topic of that name was promoted here; leave the new one out with \
+                                --exclude-topics, or delete the local one if it is no longer used";
                     omitted.insert(name.clone(), text.to_owned());
                 }
                 Some((_, linked)) if !linked.state.is_fetched() => {}
@@ -136,6 +137,13 @@ impl SourceSync {
                 Some((topic, linked)) => {
                     let has_grown = found.partitions.len() > topic.partitions.len() || has_new_epoch(found, linked);
                     to_describe.extend((is_due || has_grown).then_some(name));
+
+                    // After a promotion, producers would send each key to another partition than before.
+                    if found.partitions.len() < topic.partitions.len() {
+                        let text = "it has fewer partitions at the source; add them there, or delete the mirror with \
+                                    --exclude-topics and --delete-mirrors, and then take the exclusion back";
+                        omitted.insert(name.clone(), text.to_owned());
+                    }
                 }
                 None => match obstacle_to_mirror(&image, name, found) {
                     Some(reason) => drop(omitted.insert(name.clone(), reason.to_owned())),

@@ -58,8 +58,8 @@ pub async fn plan(
             false => skip_obstacle(&mut reader, &log).await?,
         };
         if truncation.is_some() {
-            // A consumer that goes back below the log start offset may be reset to the end.
-            let start = reader.read_offsets(Side::Source).await?.log_start;
+            // A consumer that goes back below the log start offset may be reset to the end. The source may lack the partition.
+            let start = reader.read_offsets(Side::Source).await.map_or(0, |source| source.log_start);
             equal_ends.insert(index, if equal_end < log.end { equal_end.max(start) } else { i64::MAX });
         }
 

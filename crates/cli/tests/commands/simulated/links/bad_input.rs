@@ -428,3 +428,25 @@ fn the_acls_stay_while_the_source_has_none_of_the_mirrored_topics() {
         standby.expect("acl list", 0, "User:billing").await;
     });
 }
+
+#[test]
+fn a_mirror_with_more_partitions_than_its_source_is_not_switched_over_to() {
+    with_sites(1, &[], async |source, standby| {
+        source.ok("topic create orders -p 2").await;
+        source.write("orders", 1, "a").await;
+        standby.create_link().await;
+        expect_set_aside();
+        source.ok("topic delete orders").await;
+        source.ok("topic create orders -p 1").await;
+        standby.until_finding("mirror-stopped", &["orders"]).await;
+        standby.ok("link repair dr orders").await;
+
+        let switchover = format!("link switchover dr --source-bootstrap-server {}", source.address());
+        standby.until_finding("link-incomplete", &["fewer partitions at the source"]).await;
+        standby.expect(&switchover, 11, "fewer partitions").await;
+        standby.ok("link alter dr --exclude-topics orders --delete-mirrors").await;
+        standby.ok("link alter dr --exclude-topics other").await;
+        standby.catch_up().await;
+        standby.ok(&switchover).await;
+    });
+}
