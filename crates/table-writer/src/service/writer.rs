@@ -365,7 +365,11 @@ impl Writer {
                 polled.new_copies.extend(copy);
                 continue;
             }
-            if let Some(before) = before.filter(|before| position.next_offset < before.next_offset) {
+            let lost = before.filter(|before| position.next_offset < before.next_offset);
+            if let Some(before) = lost.filter(|_| gap.is_none() && ends.log_end <= position.next_offset.0) {
+                // A link may yet bring the lost records back, so the position stays until others have taken their place.
+                position = before;
+            } else if let Some(before) = lost {
                 let (table, from, to) = (&self.assignment.table, before.next_offset.0, position.next_offset.0);
                 tracing::warn!(
                     table,
