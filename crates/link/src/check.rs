@@ -19,7 +19,7 @@ use record::{BatchError, BatchView};
 
 use crate::batch_reads;
 use crate::context::{Context, some_of};
-use crate::coordinator::obstacle_to_mirror;
+use crate::coordinator::{SHARE_GROUP_REASON, obstacle_to_mirror};
 use crate::mirrors::COMPACTED_LAG_MS_MIN;
 use crate::source::offsets::SourcePosition;
 use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced, promotion_order};
@@ -79,8 +79,13 @@ impl Check {
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
-        if let Err(text) = self.source.check_no_hidden_name(settings, &reading).await {
-            self.note(Severity::Error, text);
+        let share_groups = some_of(self.source.share_groups(&Selection::of(&settings.groups)).await?);
+        if !share_groups.is_empty() {
+            self.note(Severity::Warning, format!("The link will not follow {share_groups}: {SHARE_GROUP_REASON}."));
+        }
+        match self.source.check_no_hidden_name(settings, &reading).await {
+            Ok(warning) => warning.into_iter().for_each(|text| self.note(Severity::Warning, text)),
+            Err(text) => self.note(Severity::Error, text),
         }
         let sizes = self.source.topic_sizes().await?;
         let size_of = |sizes: BTreeMap<String, u64>| {

@@ -1,7 +1,6 @@
 //! `ottla link verify` prints how the mirrors differ from their source, and what could not be compared.
 use clap::Args;
-use client::admin::links::verification::Verification;
-use client::admin::links::{self, verification};
+use client::admin::links::verification::{self, Verification};
 use env::Env;
 
 use crate::command_error::Failure;
@@ -37,7 +36,7 @@ pub struct Verify {
 impl Verify {
     pub(super) async fn run(&self, env: &Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(env, console)?;
-        let status = links::find_with_promotion_offsets(&session, &self.name).await?;
+        let status = verification::read_status(&session, &self.name, self.deep).await?;
         let found = Box::pin(verification::verify(&session, &status, &self.topic, self.deep)).await?;
 
         match self.output {

@@ -139,7 +139,7 @@ pub(super) fn reverse(
     }
     for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
         let text = "The other cluster has not promoted a mirror of it.".to_owned();
-        let state = TopicState::Stopped(StopReason { text, needs_new_copy: true });
+        let state = TopicState::Stopped(StopReason::new(text, true));
 
         // A topic that the other cluster creates under this name is another one.
         let source_id = Some(topic.id.to_string());

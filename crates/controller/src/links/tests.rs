@@ -123,11 +123,11 @@ fn fail_over(world: &mut TestController, topic: &str, truncations: &[(i32, Trunc
 
 fn end_truncation(world: &mut TestController, topic: &str) -> String {
     let topic = seen(world, topic);
-    update(world, LinkUpdate::EndTruncation { topic, ends: Default::default() })
+    update(world, LinkUpdate::EndTruncation { topic, ends: Default::default(), configs: Default::default() })
 }
 
 fn stop(world: &mut TestController, topic: &str) {
-    let (topic, reason) = (seen(world, topic), StopReason { text: "It differs.".to_owned(), needs_new_copy: false });
+    let (topic, reason) = (seen(world, topic), StopReason::new("It differs.".to_owned(), false));
     assert_eq!(update(world, LinkUpdate::Stop { topic, reason, since_ms: 1 }), "");
 }
 

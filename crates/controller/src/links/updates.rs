@@ -52,7 +52,17 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
         LinkUpdate::FailOverTopic { topic, truncations, point_ms } => {
             promotion::fail_over_topic(draft, link, topic, truncations, *point_ms)
         }
-        LinkUpdate::EndTruncation { topic, ends } => promotion::end_truncation(draft, link, topic, ends),
+        LinkUpdate::EndTruncation { topic, ends, configs } => {
+            promotion::end_truncation(draft, link, topic, ends)?;
+
+            // The coordinator sends refused configs again, and then reports them.
+            if !configs.is_empty() {
+                let topic = TopicVersion { version: draft.version(), ..topic.clone() };
+                let shape = TopicShape { partitions: 0, configs: configs.clone(), source_epoch: 0 };
+                drop(reshape_topic(draft, &topic, &shape, room));
+            }
+            Ok(())
+        }
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),
         LinkUpdate::CreateTopic { name, shape, source_id, replication_factor, is_limited, is_new, promotion_epoch } => {

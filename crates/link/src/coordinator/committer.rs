@@ -15,7 +15,7 @@ use private_api::links::{
 
 use super::point::{CommittedPoint, PendingPoint, Point, StoredPartition, StoredPoint, StoredTopic, partitions_of};
 use super::store::Store;
-use super::{Coordinator, LinkedTopics, RETRY_BACKOFF, Reports, version_of};
+use super::{Coordinator, LinkedTopics, RETRY_BACKOFF, Reports, has_source_gone_back, version_of};
 use crate::context::reserved_id;
 
 const POLL_MIN: Duration = Duration::from_millis(20);
@@ -35,6 +35,8 @@ struct Round {
     previous: Option<Arc<Point>>,
     reports: Arc<Reports>,
     is_atomic: bool,
+    /// See [`Round::offsets`].
+    keeps_higher_offsets: bool,
 }
 
 impl Coordinator {
@@ -134,12 +136,15 @@ impl Coordinator {
         let image = self.context().image();
         let topics = self.topics(&image);
         let reports = self.read_mirrors(&image, &topics).await;
-        let round = Round { image, topics, stored, latest, previous, reports, is_atomic: self.link.is_atomic() };
+        let is_atomic = self.link.is_atomic();
+        let keeps_higher_offsets = is_atomic && has_source_gone_back(&topics);
+        let round = Round { image, topics, stored, latest, previous, reports, is_atomic, keeps_higher_offsets };
 
         // A refused update is planned again from the next image.
         let epochs = round.topics.keys().filter_map(|name| round.new_source_epochs(name));
         let states = round.topics.iter().filter_map(|(name, (_, linked))| round.next_state(name, linked));
-        let updates: Vec<_> = epochs.chain(states).collect();
+        let mut updates: Vec<_> = epochs.chain(states).collect();
+        Box::pin(super::source_sync::add_configs(self, &mut updates, &round.topics)).await;
         self.prepare_truncation_ends(store, &updates, &round.topics, &round.reports).await?;
         if !updates.is_empty()
             && let Err(reason) = self.update(updates).await
@@ -301,7 +306,7 @@ impl Round {
             let text = format!(
                 "Partition {index} has a transaction open at offset {open}, whose marker the source no longer has."
             );
-            has_lost_marker.then_some(StopReason { text, needs_new_copy: true })
+            has_lost_marker.then_some(StopReason::new(text, true))
         })
     }
 
@@ -431,6 +436,9 @@ impl Round {
     }
 
     /// The offsets that a group is to have. Outside of the point, none lies beyond the records that were mirrored.
+    ///
+    /// A mirror may have stopped because its source has gone back, and the source's offsets are then of another history. So
+    /// those in a stopped mirror stay, and on a standby no others fall, since it keeps the output of their records.
     fn offsets(
         &self,
         point: &Point,
@@ -438,8 +446,10 @@ impl Round {
         group: &SourceGroup,
         stored: &GroupOffsets,
     ) -> GroupOffsets {
-        let is_followed =
-            |name: &String| self.topics.get(name).is_some_and(|(_, linked)| point.topic(name, linked).is_some());
+        let is_followed = |name: &String| {
+            let linked = self.topics.get(name).map(|(_, linked)| linked);
+            linked.is_some_and(|it| point.topic(name, it).is_some() && !matches!(it.state, TopicState::Stopped(_)))
+        };
         let mut offsets = stored.clone();
         offsets.retain(|name, _| !is_followed(name) && self.image.topics.by_name(name).is_some());
 
@@ -453,6 +463,15 @@ impl Round {
             };
             let entries = partitions.iter().filter_map(|(index, entry)| Some((*index, entry_of(*index, entry)?)));
             offsets.insert(name.clone(), entries.collect_map());
+        }
+
+        for (name, partitions) in stored.iter().filter(|(name, _)| self.keeps_higher_offsets && is_followed(name)) {
+            for (index, entry) in partitions {
+                let wanted = offsets.entry(name.clone()).or_default().entry(*index).or_insert_with(|| entry.clone());
+                if wanted.0 < entry.0 {
+                    wanted.clone_from(entry);
+                }
+            }
         }
         offsets
     }

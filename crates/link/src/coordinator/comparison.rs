@@ -27,9 +27,10 @@ impl Coordinator {
         };
 
         comparison.differences = self.state.lock().unmirrored.sentences(self.name());
-        comparison
-            .differences
-            .extend(self.source.check_no_hidden_name(&self.link.settings, &fresh.point.reading).await.err());
+        match self.source.check_no_hidden_name(&self.link.settings, &fresh.point.reading).await {
+            Ok(warning) => comparison.not_compared.extend(warning),
+            Err(text) => comparison.differences.push(text),
+        }
         self.compare_topics(&fresh, caller, &mut comparison).await?;
         self.compare_groups(&fresh, caller, &mut comparison).await?;
         self.compare_acls(&mut comparison).await;

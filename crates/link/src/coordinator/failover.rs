@@ -131,7 +131,7 @@ fn cuts(stored: &StoredPoint, topic: &Topic, linked: &LinkedTopic) -> BTreeMap<i
 
 pub(super) fn end_truncation(topic: TopicVersion, reports: &Reports) -> LinkUpdate {
     let ends = reports.get(&topic.name).into_iter().flatten().map(|(index, ends)| (*index, ends.log_end)).collect_map();
-    LinkUpdate::EndTruncation { topic, ends }
+    LinkUpdate::EndTruncation { topic, ends, configs: BTreeMap::new() }
 }
 
 /// Fails unless every replica that could be elected has applied the topic's truncations.

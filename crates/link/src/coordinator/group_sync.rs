@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 
 use env::collections::Collect;
 use metadata::Image;
+use metadata::links::Selection;
 use private_api::links::{GROUPS_MAX, GroupOffsets, GroupState, LinkUpdate, SourceGroup, SourceReading, TopicState};
 
 use super::source_sync::{METADATA_WAIT, lagging_metadata};
@@ -11,6 +12,9 @@ use crate::task::concurrently;
 
 /// How many missing groups are looked for after one reading.
 const LOST_GROUPS_MAX: usize = 100;
+
+pub(crate) const SHARE_GROUP_REASON: &str = "share groups are not copied, and would begin at the end here; give them \
+                                             share.auto.offset.reset=earliest or start offsets here, and exclude them with --exclude-groups";
 
 type Changes = Vec<(String, GroupState)>;
 type Omissions = BTreeMap<String, String>;
@@ -26,7 +30,14 @@ pub(super) async fn follow(
     let known = image.operations.groups_of_link(coordinator.name()).map(|(id, it)| (id, it.state)).collect_map();
 
     let mut changes = find_lost_and_returned(coordinator, reading, &known, is_due).await?;
-    omitted.retain(|id, _| !is_due && reading.groups.contains_key(id));
+    omitted.retain(|id, reason| reason == SHARE_GROUP_REASON || !is_due && reading.groups.contains_key(id));
+
+    // A broker that the source still lists may be down, for which the recovery point does not wait.
+    let selection = Selection::of(&coordinator.link.settings.groups);
+    if is_due && let Ok(ids) = Box::pin(coordinator.source.share_groups(&selection)).await {
+        omitted.clear();
+        omitted.extend(ids.into_iter().map(|id| (id, SHARE_GROUP_REASON.to_owned())));
+    }
     changes.extend(find_new(coordinator, reading, &known, is_due, omitted).await?);
 
     let updates = changes.iter().map(|(id, state)| LinkUpdate::SetGroup { id: id.clone(), state: Some(*state) });

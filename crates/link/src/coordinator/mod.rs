@@ -3,6 +3,7 @@
 //! whatever the metadata says has begun.
 mod committer;
 mod comparison;
+mod continuity;
 mod failover;
 mod group_sync;
 mod local_groups;
@@ -13,7 +14,7 @@ mod source_sync;
 mod status;
 mod store;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,11 +27,12 @@ use metadata::{Image, Topic};
 use planted_bugs::planted;
 use private_api::links::{
     BrokerMirrors, Link, LinkUpdate, LinkedTopic, MirrorEnds, Phase, PointLimits, ReadMirrors, ReadRecoveryPoint,
-    TopicLimits, TopicVersion,
+    TopicLimits, TopicState, TopicVersion,
 };
 use record::BrokerId;
 use tokio::sync::Notify;
 
+pub(crate) use self::group_sync::SHARE_GROUP_REASON;
 use self::point::{CommittedPoint, PendingPoint, Point, StoredPoint, StoredTopic};
 use self::source_sync::Unmirrored;
 pub(crate) use self::source_sync::obstacle_to_mirror;
@@ -83,6 +85,8 @@ struct State {
     copying_again_since: Option<Instant>,
     /// When a query has last asked for a new point, which must come with the current configs and ACLs.
     asked_at: Option<Instant>,
+    /// The topics that have grown at the source between two readings after the link's promotion.
+    grown_topics: BTreeSet<String>,
     /// The time for which queries have waited for a new point in vain.
     unanswered: Option<std::ops::Range<Instant>>,
     /// The recent sums of the lag, the oldest first.
@@ -247,6 +251,10 @@ impl State {
         let of_source = self.source_failure.as_ref().map(|(_, reason)| format!("the source cannot be read: {reason}"));
         of_source.or_else(|| self.obstacle.clone()).unwrap_or_else(|| "the source has not responded yet".to_owned())
     }
+}
+
+fn has_source_gone_back(topics: &LinkedTopics) -> bool {
+    topics.values().any(|(_, linked)| matches!(&linked.state, TopicState::Stopped(it) if it.has_source_gone_back))
 }
 
 fn version_of(name: &str, linked: &LinkedTopic) -> TopicVersion {

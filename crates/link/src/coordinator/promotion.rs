@@ -10,6 +10,7 @@ use private_api::links::{
 };
 
 use super::point::{CommittedPoint, partitions_of};
+use super::source_sync::Unmirrored;
 use super::{Coordinator, LinkedTopics, version_of};
 
 /// A topic that has had no record for this long has no busy producer.
@@ -101,10 +102,17 @@ impl Coordinator {
 
             // The reversal of a switchover would set these records aside unasked.
             plan.obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Demoted));
+        } else {
+            let reads_chosen = |id: &String| reading.groups.get(id).is_some_and(|it| it.offsets.keys().any(is_chosen));
+            let mut groups = self.state.lock().unmirrored.groups.clone();
+            groups.retain(|id, _| query.groups.contains(id) || reads_chosen(id));
+            plan.obstacles.extend(Unmirrored { groups, ..Unmirrored::default() }.omissions(name));
         }
         if is_whole && plan.obstacles.is_empty() {
-            plan.obstacles
-                .extend(self.source.check_no_hidden_name(&self.link.settings, &fresh.point.reading).await.err());
+            match self.source.check_no_hidden_name(&self.link.settings, reading).await {
+                Ok(warning) => plan.warnings.splice(..0, warning).for_each(drop),
+                Err(text) => plan.obstacles.push(text),
+            }
         }
         plan.obstacles.truncate(OBSTACLES_MAX);
         plan.warnings.truncate(OBSTACLES_MAX);

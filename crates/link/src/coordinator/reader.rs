@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::Instant;
 use env::collections::Collect;
-use private_api::links::{NamePatterns, Phase, SourceReading, TakeRecoveryPoint};
+use private_api::links::{NamePatterns, Phase, SourceReading, SourceTopic, TakeRecoveryPoint};
 
 use super::point::{PendingPoint, Point, partitions_of};
 use super::source_sync::SourceSync;
@@ -71,7 +71,7 @@ impl Coordinator {
             let state = self.state.lock();
             (state.armed.clone(), state.latest.clone())
         };
-        let reading = self.source.read(cluster, &query).await?;
+        let reading = self.source.read(cluster, &query).await.inspect_err(|_| sync.note_absence())?;
         let still_for = note_stillness(stillness, &reading, began_at, context.now());
         if is_mirroring {
             sync.follow(self, &reading).await?;
@@ -94,6 +94,11 @@ impl Coordinator {
         state.source_failure = None;
         state.previous = state.latest.replace(point.clone());
 
+        if let Some(previous) = state.previous.clone().filter(|_| self.link.phase == Phase::Promoted) {
+            state.grown_topics.retain(|name| point.reading.topics.contains_key(name));
+            state.grown_topics.extend(grown_topics(&previous, &point).cloned());
+        }
+
         // The oldest point is the next that the mirrors reach, so the newest gives way.
         if self.link.phase == Phase::Mirroring {
             state.pending.truncate((PENDING_WEIGHT_MAX / weight.max(1)).clamp(2, PENDING_MAX) - 1);
@@ -105,6 +110,14 @@ impl Coordinator {
             (state.written_offsets as f64 / WRITTEN_OFFSETS_PER_SECOND).max(weight as f64 / READ_OFFSETS_PER_SECOND);
         Duration::from_secs_f64(seconds)
     }
+}
+
+fn grown_topics<'a>(previous: &'a Point, latest: &'a Point) -> impl Iterator<Item = &'a String> {
+    let has_grown = |name: &String, topic: &SourceTopic| {
+        let earlier_end = |index| previous.partition(name, index).map_or(i64::MAX, |it| it.high_watermark);
+        partitions_of(topic).any(|(index, it)| it.high_watermark > earlier_end(index))
+    };
+    latest.reading.topics.iter().filter(move |(name, topic)| has_grown(name, topic)).map(|(name, _)| name)
 }
 
 fn note_stillness(

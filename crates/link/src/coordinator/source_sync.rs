@@ -9,17 +9,21 @@ use env::collections::Collect;
 use metadata::Image;
 use private_api::links::{
     CopyLeaders, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape, TopicState,
+    TruncationPurpose,
 };
 use protocol::ErrorCode;
 
+use super::continuity::Continuity;
 use super::point::partitions_of;
-use super::{Coordinator, LinkedTopics, group_sync, version_of};
+use super::{Coordinator, LinkedTopics, group_sync, has_source_gone_back, version_of};
 use crate::context::some_of;
 use crate::source::catalog::{self, Configs};
 use crate::source::is_replaced;
 
 /// How often configs and ACLs are compared, and what was left out is tried again.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the source's log directories are searched for topics that it hides.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// The source's leader epoch is stored again when it has risen this far. A promotion leaves room for much more.
 const EPOCH_STEP: i32 = 1_000;
@@ -30,6 +34,9 @@ const NEW_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct SourceSync {
     compared_at: Option<Instant>,
+    searched_at: Option<Instant>,
+    /// When the first reading since the source's last absence has arrived.
+    returned_at: Option<Instant>,
     unmirrored: Unmirrored,
 }
 
@@ -41,16 +48,21 @@ pub(super) struct Unmirrored {
     pub acls: Option<String>,
     /// The mirrors whose topics the source no longer has.
     pub deleted_topics: BTreeSet<String>,
+    /// The selected topics that the link may not describe.
+    pub hidden_topics: Vec<String>,
 }
 
 impl SourceSync {
     pub async fn follow(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
         let now = coordinator.context().now();
         let asked_at = coordinator.state.lock().asked_at;
-        let is_due = self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL || Some(at) <= asked_at);
+        let is_asked = asked_at.is_some() && self.compared_at <= asked_at;
+        let is_due = is_asked || self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL);
+        let continuity = Continuity::of(coordinator, reading, *self.returned_at.get_or_insert(now), is_asked);
 
         self.find_deleted_topics(coordinator, reading).await?;
-        self.follow_topics(coordinator, reading, is_due).await?;
+        self.find_hidden_topics(coordinator, reading).await;
+        self.follow_topics(coordinator, reading, is_due, &continuity).await?;
         if !coordinator.link.is_atomic() {
             follow_copy_leaders(coordinator, reading).await?;
         }
@@ -58,12 +70,16 @@ impl SourceSync {
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
             coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
         }
-        if is_due {
+        if is_due && continuity.allows_acls() {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
             self.compared_at = Some(now);
         }
         coordinator.state.lock().unmirrored = self.unmirrored.clone();
         Ok(())
+    }
+
+    pub fn note_absence(&mut self) {
+        self.returned_at = None;
     }
 
     /// A topic that the link may no longer describe is missing from a listing too, and the point must wait for that one.
@@ -95,11 +111,24 @@ impl SourceSync {
         Ok(())
     }
 
+    /// The recovery point does not wait for a search that fails, and the first point for none at all.
+    async fn find_hidden_topics(&mut self, coordinator: &Coordinator, reading: &SourceReading) {
+        let now = coordinator.context().now();
+        if self.compared_at.is_some() && self.searched_at.is_none_or(|at| now.since(at) >= SEARCH_INTERVAL) {
+            self.searched_at = Some(now);
+            if let Ok(hidden) = Box::pin(coordinator.source.hidden_topics(&coordinator.link.settings, reading)).await {
+                self.unmirrored.hidden_topics = hidden.unwrap_or_default();
+            }
+        }
+        self.unmirrored.hidden_topics.retain(|name| !reading.topics.contains_key(name));
+    }
+
     async fn follow_topics(
         &mut self,
         coordinator: &Coordinator,
         reading: &SourceReading,
         is_due: bool,
+        continuity: &Continuity,
     ) -> Result<(), String> {
         let (context, image) = (coordinator.context(), coordinator.context().image());
         let topics = coordinator.topics(&image);
@@ -155,7 +184,10 @@ impl SourceSync {
         let mut configs = coordinator.source.topic_configs(&to_describe).await?;
         for name in to_describe {
             match configs.remove(name).ok_or_else(|| format!("it does not describe the topic {name}"))? {
-                Ok(configs) => {
+                Ok(mut configs) => {
+                    if topics.get(name).is_some_and(|(topic, linked)| !continuity.allows_configs(topic, linked)) {
+                        configs.clear();
+                    }
                     let is_new = has_listed && may_be_new(coordinator, name, &reading.topics[name]);
                     let update =
                         topic_update(coordinator, &image, &topics, (name, &reading.topics[name]), configs, is_new);
@@ -218,6 +250,25 @@ async fn follow_copy_leaders(coordinator: &Coordinator, reading: &SourceReading)
     context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
 }
 
+/// Adds the source's configs to the updates that end a repair or a reversal, so that the new copy is not compacted or
+/// deleted by the earlier ones. If the source does not tell them now, they follow with its next reading.
+pub(super) async fn add_configs(coordinator: &Coordinator, updates: &mut [LinkUpdate], topics: &LinkedTopics) {
+    let mut ending = BTreeMap::new();
+    for update in updates {
+        if let LinkUpdate::EndTruncation { topic, configs, .. } = update
+            && topics[&topic.name].1.state == TopicState::Truncating(TruncationPurpose::Repair)
+        {
+            ending.insert(&topic.name, configs);
+        }
+    }
+
+    let names: Vec<&String> = ending.keys().copied().collect();
+    let mut described = coordinator.source.topic_configs(&names).await.unwrap_or_default();
+    for (name, configs) in ending {
+        *configs = described.remove(name).and_then(Result::ok).unwrap_or_default();
+    }
+}
+
 pub(super) fn lagging_metadata() -> String {
     "the metadata of the link's coordinator lags behind the controller's".to_owned()
 }
@@ -249,7 +300,7 @@ fn may_be_new(coordinator: &Coordinator, name: &str, found: &SourceTopic) -> boo
 
 fn stop_replaced(name: &str, linked: &LinkedTopic) -> LinkUpdate {
     let text = "The source has deleted the topic, and has another of its name.".to_owned();
-    let reason = StopReason { text, needs_new_copy: true };
+    let reason = StopReason::new(text, true);
     LinkUpdate::Stop { topic: version_of(name, linked), reason, since_ms: linked.since_ms }
 }
 
@@ -310,6 +361,12 @@ async fn follow_acls(coordinator: &Coordinator, reading: &SourceReading) -> Resu
         return Err("the source has none of the mirrored topics, so it may have lost its ACLs too".to_owned());
     }
 
+    if has_source_gone_back(&mirrors) {
+        return Err(
+            "a mirror has stopped because the source has lost records, so its ACLs may be old ones too".to_owned()
+        );
+    }
+
     let wanted = coordinator.source.acls().await?;
     let local = catalog::local_acls(&coordinator.context().image());
 
@@ -332,6 +389,12 @@ impl Unmirrored {
             sentences.extend(by_reason.into_iter().take(10).map(of_reason));
         }
 
+        if !self.hidden_topics.is_empty() {
+            sentences.push(format!(
+                "the source hides {} from the link {link}; give it Read and DescribeConfigs there, or use --exclude-topics",
+                some_of(&self.hidden_topics)
+            ));
+        }
         sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
         sentences
     }

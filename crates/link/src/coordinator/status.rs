@@ -298,6 +298,8 @@ impl Coordinator {
                 Some((_, linked)) if latest.topic(name, linked).is_none() => {
                     self.link.phase == Phase::Promoted && has_records()
                 }
+                // A source that was restored may take records below the promotion offsets.
+                Some(_) if state.grown_topics.contains(name) => true,
                 Some((topic, _)) => partitions_of(found).any(|(index, it)| {
                     let reported = ends_of(&state.reports, name, index).and_then(|ends| ends.promotion_offset);
                     let promotion_offset = reported.or(topic.partitions.find(index).is_none().then_some(0));

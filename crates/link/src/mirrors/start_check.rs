@@ -44,7 +44,7 @@ pub(super) async fn check(
                         "Partition {index} starts at offset {own}, but its source has records from {first_kept} on that \
                          have not expired."
                     );
-                    failed.push((key, FetchError::Stop(StopReason { text, needs_new_copy: true })));
+                    failed.push((key, FetchError::Stop(StopReason::new(text, true))));
                 }
                 Ok(_) => partitions.entries[&key].target.mirror.progress.lock().explained_start = Some(late),
                 Err(code) => failed.push((key, FetchError::of_code(code))),

@@ -22,6 +22,9 @@ use crate::task::concurrently;
 
 /// The first version of OffsetFetch that takes several groups.
 const BATCHES_SINCE: i16 = 8;
+/// The first version of ListGroups that tells the types of groups.
+const TYPES_SINCE: i16 = 5;
+const SHARE_TYPE: &str = "share";
 const GROUPS_PER_REQUEST: usize = 500;
 
 impl Source {
@@ -91,8 +94,8 @@ impl Source {
         Ok(reading)
     }
 
-    /// Fails if a leader of these topics has records beyond the reading's high watermark. Below its min ISR it acknowledges
-    /// those with acks=1, and serves them to nobody. The error is a sentence for the operator.
+    /// Fails if a leader of these topics has records beyond the reading's high watermark. It acknowledges those with
+    /// acks=1 while its followers stall, and serves them to nobody. The error is a sentence for the operator.
     pub async fn check_replicated(&self, names: &[String], reading: &SourceReading) -> Result<(), String> {
         let failed = |reason: String| format!("The source cannot be asked for its log end offsets: {reason}.");
         let wanted = Topics::Named { names, create: false };
@@ -100,7 +103,7 @@ impl Source {
 
         let mut by_leader: BTreeMap<i32, Vec<SourcePosition<'_>>> = BTreeMap::new();
         for topic in &cluster.topics {
-            for it in topic.partitions.iter().filter(|it| it.leader >= 0 && it.isr.len() < it.replicas.len()) {
+            for it in topic.partitions.iter().filter(|it| it.leader >= 0) {
                 let position = SourcePosition { topic: &topic.name, index: it.index, leader_epoch: it.leader_epoch };
                 by_leader.entry(it.leader).or_default().push(position);
             }
@@ -112,15 +115,38 @@ impl Source {
             let ends = list.await.map_err(|error| failed(self.describe(&error)))?;
             for (SourcePosition { topic, index, .. }, end) in led.iter().zip(ends) {
                 let read = reading.topics.get(*topic).and_then(|it| *it.partitions.get(*index as usize)?);
-                if read.is_none_or(|read| end != Ok(read.high_watermark)) {
+
+                // Another product may refuse the request for good.
+                let is_unknown = end.is_err_and(|code| ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable));
+                if is_unknown || read.is_none_or(|read| end.is_ok_and(|end| end > read.high_watermark)) {
                     return Err(format!(
-                        "{topic}-{index} has records above its high watermark at the source. Start the source's brokers that \
-                         are down, or lower min.insync.replicas there."
+                        "{topic}-{index} may have records above its high watermark at the source. Let the source's followers \
+                         catch up, or lower min.insync.replicas there."
                     ));
                 }
             }
         }
         Ok(())
+    }
+
+    pub async fn share_groups(&self, selection: &Selection) -> Result<Vec<String>, String> {
+        let (client, cluster) = self.metadata(Topics::None, None).await?;
+        let request = ListGroupsRequest { types_filter: vec![SHARE_TYPE.to_owned()], ..Default::default() };
+        let list = async |broker: &i32| {
+            let connection = client.broker(*broker, Purpose::Coordinator).await?;
+            match connection.version_of(ApiKey::ListGroups, TYPES_SINCE..=TYPES_SINCE) {
+                Ok(version) => Ok(connection.call_within(&request, version..=version, REQUEST_TIMEOUT).await?.groups),
+                Err(_) => Ok(Vec::new()),
+            }
+        };
+
+        let mut ids = Vec::new();
+        for listed in concurrently(cluster.brokers.keys().map(|broker| list(broker))).await {
+            let listed = listed.map_err(|error: CallError| self.describe(&error))?.into_iter();
+            let wanted = listed.filter(|it| it.group_type == SHARE_TYPE && selection.has_group(&it.group_id));
+            ids.extend(wanted.map(|it| it.group_id));
+        }
+        Ok(ids)
     }
 
     /// Fails unless the group's coordinator says that it has no offsets.
@@ -154,7 +180,7 @@ impl Source {
         check_code(&format!("the groups of the source's broker {broker}"), listed.error_code)?;
 
         let wanted =
-            listed.groups.into_iter().filter(|it| selection.has_group(&it.group_id) && it.group_type != "share");
+            listed.groups.into_iter().filter(|it| selection.has_group(&it.group_id) && it.group_type != SHARE_TYPE);
         let mut states: BTreeMap<String, String> = wanted.map(|it| (it.group_id, it.group_state)).collect_map();
         let ids: Vec<String> = states.keys().cloned().collect();
 

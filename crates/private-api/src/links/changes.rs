@@ -150,6 +150,9 @@ pub enum LinkUpdate {
     EndTruncation {
         topic: TopicVersion,
         ends: BTreeMap<i32, i64>,
+        /// The source's configs, for a topic that is copied again from now on.
+        #[serde(default)]
+        configs: BTreeMap<String, String>,
     },
     /// `None` makes the group a local one.
     SetGroup {

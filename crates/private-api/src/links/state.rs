@@ -225,6 +225,15 @@ pub struct StopReason {
     pub text: String,
     /// Whether a repair must copy all partitions again, because no comparison of batches shows what is wrong.
     pub needs_new_copy: bool,
+    /// Whether the source may have gone back to an earlier state, with its offsets, configs and ACLs.
+    #[serde(default)]
+    pub has_source_gone_back: bool,
+}
+
+impl StopReason {
+    pub fn new(text: String, needs_new_copy: bool) -> Self {
+        Self { text, needs_new_copy, has_source_gone_back: false }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]

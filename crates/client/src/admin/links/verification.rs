@@ -50,6 +50,18 @@ struct Target<'a> {
     promotion_offset: Option<i64>,
 }
 
+/// A deep verification of a mirror that has just been marked counts only after the next recovery point, so it waits for that.
+pub async fn read_status(session: &Session, link: &str, is_deep: bool) -> Result<LinkStatus, Error> {
+    let deadline = session.deadline();
+    loop {
+        let status = super::find_with_promotion_offsets(session, link).await?;
+        let is_early = status.topics.iter().any(|topic| topic.needs_verification.is_some() && !topic.is_verifiable);
+        if !(is_deep && is_early && session.backoff(deadline).await) {
+            return Ok(status);
+        }
+    }
+}
+
 /// Verifies the named topics, or else the whole link. `is_deep` compares all batches, and the keys of compacted topics.
 pub async fn verify(
     session: &Session,

@@ -40,7 +40,7 @@ impl Cursor {
         match own.map(|own| own.compare(&last)) {
             Some(Likeness::Different) => {
                 let text = format!("has another batch than its source at offset {offset}: the source has lost records");
-                return Err(self.stop(&text, true));
+                return Err(self.stop_for_lost_records(&text, true));
             }
             // The stored epoch lacks an election just before this broker has taken over.
             Some(Likeness::Equal) => self.source_epoch = self.source_epoch.map(|stored| stored.max(epoch)),
@@ -86,7 +86,7 @@ impl Cursor {
                  left no batch to compare, and the source may have lost records",
                 self.end, epoch.0
             );
-            return Err(self.stop(&text, true));
+            return Err(self.stop_for_lost_records(&text, true));
         }
 
         self.begin_following(now);

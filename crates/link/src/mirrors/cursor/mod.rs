@@ -292,7 +292,7 @@ impl Cursor {
         if source.end < self.end {
             let text =
                 format!("ends at offset {}, and its source at {}: the source has lost records", self.end, source.end);
-            return Err(self.stop(&text, false));
+            return Err(self.stop_for_lost_records(&text, false));
         }
         if source.start <= self.fetch_offset() {
             return Err(FetchError::Retry);
@@ -319,7 +319,7 @@ impl Cursor {
     }
 
     fn diverged(&self) -> FetchError {
-        self.stop(
+        self.stop_for_lost_records(
             &format!("has another batch than its source at offset {}: the source has lost records", self.end - 1),
             false,
         )
@@ -327,7 +327,15 @@ impl Cursor {
 
     /// `text` completes a sentence about the partition.
     fn stop(&self, text: &str, needs_new_copy: bool) -> FetchError {
-        FetchError::Stop(StopReason { text: format!("Partition {} {text}.", self.mirror.index()), needs_new_copy })
+        FetchError::Stop(self.stop_reason(text, needs_new_copy))
+    }
+
+    fn stop_for_lost_records(&self, text: &str, needs_new_copy: bool) -> FetchError {
+        FetchError::Stop(StopReason { has_source_gone_back: true, ..self.stop_reason(text, needs_new_copy) })
+    }
+
+    fn stop_reason(&self, text: &str, needs_new_copy: bool) -> StopReason {
+        StopReason::new(format!("Partition {} {text}.", self.mirror.index()), needs_new_copy)
     }
 }
 

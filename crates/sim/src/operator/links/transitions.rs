@@ -18,6 +18,7 @@ impl Scenario {
 
         let mut line = format!("link create {LINK}");
         line.extend(self.tier_configs().iter().map(|config| format!(" --set {config}")));
+        line.extend(self.plan.has(Feature::ShareGroups).then_some(" --exclude-groups workers"));
         line.extend(self.plan.has(Feature::Acls).then_some(" --acls"));
         line.extend(self.plan.has(Feature::Rate).then_some(" --rate 32KiB"));
 

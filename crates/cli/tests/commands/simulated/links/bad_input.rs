@@ -135,6 +135,7 @@ fn a_topic_that_the_source_has_always_hidden_is_not_left_behind() {
         target.create_link().await;
 
         source.ok("topic create payments -p 1").await;
+        target.until_finding("link-incomplete", &["hides payments from the link"]).await;
         target.expect("link check dr", 1, "hides payments from the link").await;
         target.expect("link verify dr", 1, "hides payments from the link").await;
         target.expect("link promote dr --wait 10s", 11, "hides payments from the link").await;
@@ -155,9 +156,91 @@ fn a_link_that_cannot_list_all_names_must_be_told_them() {
 
         target.expect("link create dr", 1, "name them with --topics").await;
         target.expect("link create dr --topics orders", 1, "name them with --groups").await;
+        target.expect("link create dr --topics orders|payments --groups readers", 1, "hides payments").await;
+        target.expect("link create dr --topics orders --groups readers --groups stats", 1, "the groups stats").await;
         target.ok("link create dr --topics orders --groups readers").await;
         target.ok("link promote dr").await;
         assert_eq!(target.offsets("readers").await, json!([1]));
+    });
+}
+
+#[test]
+fn a_source_that_allows_everyone_where_it_has_no_acl_may_hide_names_too() {
+    const KEYS: [&str; 7] =
+        [SASL[0], SASL[1], SASL[2], SASL[3], SASL[4], SASL[5], "allow.everyone.if.no.acl.found=true"];
+    with_sites(1, &KEYS, async |source, target| {
+        fill(&source).await;
+        source.ok("acl add --allow User:billing --operation idempotent-write --cluster").await;
+        use_password(&source, &target, "right-sesame").await;
+
+        target.expect("link create dr", 1, "name them with --topics").await;
+        target.expect("link create dr --topics orders --groups readers", 0, "administrator's lists").await;
+    });
+}
+
+#[test]
+fn the_groups_of_a_standby_do_not_go_back_with_a_restored_source() {
+    with_sites(1, &[], async |source, standby| {
+        for topic in ["input", "output"] {
+            source.ok(&format!("topic create {topic} -p 1")).await;
+            source.ok(&format!("group seek of-{topic} --to 0 --topic {topic}")).await;
+        }
+        source.write("input", 0, "a b").await;
+        let backup = back_up(&source).await;
+        source.write("output", 0, "c d").await;
+        for topic in ["input", "output"] {
+            source.ok(&format!("group seek of-{topic} --to 2 --topic {topic}")).await;
+        }
+        standby.create_link().await;
+
+        restore(&source, backup).await;
+        standby.until_finding("mirror-stopped", &["output"]).await;
+        standby.sleep(20).await;
+        standby.ok("link failover dr").await;
+        assert_eq!((standby.offsets("of-input").await, standby.offsets("of-output").await), (json!([2]), json!([2])));
+    });
+}
+
+#[test]
+fn a_restored_source_gives_the_standby_neither_its_old_retention_nor_its_old_acls() {
+    with_sites(1, &[AUTHORIZER[0], AUTHORIZER[1], "log.retention.check.interval.ms=1000"], async |source, standby| {
+        source.ok("topic create orders -p 1 --set retention.ms=10000 --set segment.ms=1000").await;
+        for user in ["eve", "bob"] {
+            source.ok(&format!("acl add --allow User:{user} --operation read --topic orders")).await;
+        }
+        let backup = back_up(&source).await;
+        source.ok("config set topic orders retention.ms=-1 --yes").await;
+        source.ok("acl remove --allow User:eve --operation read --topic orders").await;
+        source.write("orders", 0, "a b").await;
+        standby.ok("link create dr --acls").await;
+        standby.catch_up().await;
+
+        source.kill(1).await;
+        standby.sleep(30).await;
+        source.hosts[&1].replace_disk(backup);
+        source.start([1]).await;
+        standby.until_finding("link-incomplete", &["its ACLs may be old ones"]).await;
+        standby.ok("link failover dr").await;
+        standby.sleep(60).await;
+        assert_eq!(standby.records("orders").await, "0@0:a 0@1:b");
+        assert!(!standby.expect("acl list", 0, "User:bob").await.out.contains("eve"));
+    });
+}
+
+#[test]
+fn health_reports_the_records_that_a_restored_source_takes_below_the_promotion_offset() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        let backup = back_up(&east).await;
+        east.write("orders", 0, "a b c").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+
+        restore(&east, backup).await;
+        west.sleep(60).await;
+        assert_eq!(west.json("link status dr").await["problems"], json!([]));
+        east.write("orders", 0, "x").await;
+        west.until_finding("link-writes-on-both-sides", &["orders"]).await;
     });
 }
 

@@ -386,17 +386,38 @@ fn a_switchover_refuses_to_set_aside_what_the_source_has_written_to_a_promoted_t
     }
 }
 
+async fn start_share_group(cluster: &Cluster, start_offset: i64) {
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() }];
+    let topic = AlterShareGroupOffsetsRequestTopic { topic_name: "orders".into(), partitions, ..Default::default() };
+    let request =
+        AlterShareGroupOffsetsRequest { group_id: "workers".into(), topics: vec![topic], ..Default::default() };
+    let coordinator = cluster.session().client().coordinator("workers").await.unwrap().unwrap();
+    assert_eq!(coordinator.call(&request).await.unwrap().error_code, 0);
+}
+
+#[test]
+fn a_share_group_of_the_source_is_reported_until_it_is_excluded() {
+    with_sites(3, &["share.coordinator.state.topic.num.partitions=2"], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        start_share_group(&east, 0).await;
+        west.expect("link create dr", 0, "will not follow workers").await;
+        west.catch_up().await;
+
+        let switchover = format!("link switchover dr --source-bootstrap-server {}", east.address());
+        west.until_finding("link-incomplete", &["workers", "share groups are not copied"]).await;
+        west.expect(&switchover, 11, "share groups are not copied").await;
+        west.ok("config set group workers share.auto.offset.reset=earliest").await;
+        west.ok("link alter dr --exclude-groups workers").await;
+        west.catch_up().await;
+        west.ok(&switchover).await;
+    });
+}
+
 #[test]
 fn a_share_group_gets_the_records_that_replace_a_lost_tail() {
     with_sites(3, &["share.coordinator.state.topic.num.partitions=2"], async |east, west| {
         lose_tail(&east, &west, "").await;
-        let partitions = vec![AlterShareGroupOffsetsRequestPartition { start_offset: 5, ..Default::default() }];
-        let topic =
-            AlterShareGroupOffsetsRequestTopic { topic_name: "orders".into(), partitions, ..Default::default() };
-        let request =
-            AlterShareGroupOffsetsRequest { group_id: "workers".into(), topics: vec![topic], ..Default::default() };
-        let coordinator = east.session().client().coordinator("workers").await.unwrap().unwrap();
-        assert_eq!(coordinator.call(&request).await.unwrap().error_code, 0);
+        start_share_group(&east, 5).await;
         assert_eq!(east.offsets("workers").await, json!([5]));
 
         west.write("orders", 0, "c d e f").await;

@@ -309,6 +309,7 @@ fn a_migration_in_waves_leaves_no_offsets_behind() {
         new.until_finding("link-incomplete", &["reports, shop", "higher offsets at the source"]).await;
         new.expect("link promote dr --wait 10s", 11, "reports").await;
         new.ok("group seek reports --to 3 --topic orders").await;
+        new.expect("link promote dr --topic clicks --wait 10s", 11, "the groups shop").await;
         new.ok("group seek shop --to 1 --topic clicks").await;
         new.ok("link promote dr").await;
         assert_eq!((new.offsets("shop").await, new.offsets("audit").await), (json!([1, 1]), json!([2])));

@@ -15,6 +15,7 @@ use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use serde_json::json;
 
 use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
+use super::stale_replicas::swap_leader;
 use crate::simulated::cluster::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,18 +60,36 @@ fn a_table_keeps_its_position_in_a_mirror_that_an_unclean_election_has_shortened
         assert_eq!(flushed_rows(&east).await, 5);
 
         sim_cluster::fault_errors::OUTAGE.expect();
-        east.kill(2).await;
-        east.start([3]).await;
-        let is_elected = async || {
-            east.run("partition elect orders --unclean --yes").await;
-            east.json("partition list orders").await[0]["leader"] == json!(3)
-        };
-        east.until("broker 3 leads", is_elected).await;
+        swap_leader(&east, 2, 3).await;
 
         east.start([2]).await;
         west.write("orders", 0, "f").await;
         east.catch_up().await;
         assert_eq!(flushed_rows(&east).await, 6);
+    });
+}
+
+#[test]
+fn a_table_keeps_its_position_in_a_former_source_that_had_lost_its_records_before_the_reversal() {
+    with_tiered_sites(async |east, west, _| {
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.ok("topic create orders -p 1 --set ottla.table=raw").await;
+        east.ok("partition move orders --to 2,3 --force").await;
+        east.write("orders", 0, "a").await;
+        east.stop(3).await;
+        east.write("orders", 0, "b c").await;
+        assert_eq!(flushed_rows(&east).await, 3);
+        west.create_link().await;
+        west.ok("link failover dr").await;
+
+        swap_leader(&east, 2, 3).await;
+        assert_eq!(flushed_rows(&east).await, 3);
+        expect_set_aside();
+        east.start([2]).await;
+        east.ok("link reverse dr").await;
+        west.write("orders", 0, "d").await;
+        east.catch_up().await;
+        assert_eq!(flushed_rows(&east).await, 4);
     });
 }
 

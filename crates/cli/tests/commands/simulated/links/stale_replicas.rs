@@ -54,7 +54,7 @@ async fn elect_stale_replica(cluster: &Cluster) {
     swap_leader(cluster, 2, 3).await;
 }
 
-async fn swap_leader(cluster: &Cluster, old: i32, new: i32) {
+pub async fn swap_leader(cluster: &Cluster, old: i32, new: i32) {
     cluster.kill(old).await;
     cluster.start([new]).await;
     cluster.sleep(30).await;
