@@ -4,11 +4,12 @@ use std::ops::RangeInclusive;
 use broker_services::{Broker, features};
 use connections::Versions;
 use data_plane::request_context::{Call, ServedApi};
-use network::connection::{Handled, RequestResult};
+use network::connection::RequestResult;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
+use super::rebootstrap;
 use crate::controller_apis::envelope::FORWARDABLE;
 use crate::wall_clock_exchange;
 
@@ -23,16 +24,10 @@ pub async fn handle(call: Call, apis: &[ServedApi]) -> RequestResult {
         let _ = call.peer.software.set(Box::new((name.to_owned(), version.to_owned())));
     }
 
-    // After this error Java closes only its connections to the brokers of its metadata. One to a coordinator would wait
-    // for the versions until it is idle, and its consumer would not look for the coordinator again.
     let response = respond(&call, apis, &request);
-    match call.reply(&response)? {
-        Handled::Reply(answer) | Handled::Throttled { reply: Some(answer), .. }
-            if response.error_code == ErrorCode::RebootstrapRequired.code() =>
-        {
-            Ok(Handled::ReplyAndClose { answer, reason: "the client means another cluster or broker".to_owned() })
-        }
-        handled => Ok(handled),
+    match response.error_code == ErrorCode::RebootstrapRequired.code() {
+        true => rebootstrap::reply_and_close(&call, &response, "the client means another cluster or broker"),
+        false => call.reply(&response),
     }
 }
 

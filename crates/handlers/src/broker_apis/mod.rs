@@ -9,6 +9,7 @@ mod groups;
 pub mod impersonation;
 mod inspection;
 mod partitions;
+mod rebootstrap;
 pub(crate) mod security;
 mod share;
 mod topic_deletion;

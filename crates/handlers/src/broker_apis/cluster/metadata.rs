@@ -16,11 +16,10 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
 use crate::broker_apis::auto_topic_creation;
+use crate::broker_apis::rebootstrap::sends_clients_away;
 
 /// The first version that has the error REBOOTSTRAP_REQUIRED (KIP-1102).
 const REBOOTSTRAP_SINCE: i16 = 13;
-/// The software name of franz-go, whose producer fails its buffered records on that error.
-const FRANZ_GO: &str = "kgo";
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: MetadataRequestView<'_> = call.request()?;
@@ -59,12 +58,6 @@ pub async fn handle(call: Call) -> RequestResult {
         cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     })
-}
-
-/// Whether a link has just demoted this cluster, so that clients should resolve their bootstrap servers again.
-fn sends_clients_away(call: &Call) -> bool {
-    let until_ms = call.broker.image().operations.rebootstrap_until_ms();
-    until_ms.is_some_and(|until_ms| call.broker.env.clock.wall_ms() < until_ms) && call.peer.software().0 != FRANZ_GO
 }
 
 /// The topics that a Metadata request asks for, without duplicates.

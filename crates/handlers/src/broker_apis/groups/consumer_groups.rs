@@ -10,6 +10,8 @@ use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestVie
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
+use crate::broker_apis::rebootstrap;
+
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ConsumerGroupHeartbeatRequestView<'_>>()?.to_message();
     if !call.serves_consumer_groups() {
@@ -22,7 +24,8 @@ pub async fn heartbeat(call: Call) -> RequestResult {
     }
     let group_id = request.group_id.clone();
     let answer = call.send_to_group(&group_id, GroupRequest::ConsumerGroupHeartbeat(request)).await;
-    call.reply(&answer.into_consumer_group_heartbeat())
+    let response = answer.into_consumer_group_heartbeat();
+    rebootstrap::reply_to_heartbeat(&call, &response, response.error_code)
 }
 
 pub async fn describe(call: Call) -> RequestResult {

@@ -15,7 +15,7 @@ use protocol::streams_group_topology_description_update_request::StreamsGroupTop
 use protocol::streams_group_topology_description_update_response::StreamsGroupTopologyDescriptionUpdateResponse;
 use protocol::{ErrorCode, View};
 
-use crate::broker_apis::auto_topic_creation;
+use crate::broker_apis::{auto_topic_creation, rebootstrap};
 
 /// The maximum number of topics whose failed creation one heartbeat response reports.
 const REPORTED_FAILURES_MAX: usize = 3;
@@ -35,7 +35,7 @@ pub async fn heartbeat(call: Call) -> RequestResult {
     if !heartbeat.missing_topics.is_empty() {
         make_topics(&call, &mut heartbeat);
     }
-    call.reply(&heartbeat.response)
+    rebootstrap::reply_to_heartbeat(&call, &heartbeat.response, heartbeat.response.error_code)
 }
 
 fn check(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<(), (ErrorCode, Option<String>)> {

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::api_versions_request::ApiVersionsRequest;
+use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
@@ -329,6 +330,24 @@ fn a_broker_closes_the_connection_of_a_client_that_means_another_cluster() {
         };
         assert_eq!(connection.call(&request).await.unwrap().error_code, ErrorCode::RebootstrapRequired.code());
         assert!(connection.call(&request).await.is_err());
+    });
+}
+
+#[test]
+fn a_demoted_cluster_that_sends_clients_away_closes_the_connections_of_its_groups_members() {
+    with_sites(1, &[], async |east, _| {
+        set_up_groups(&east).await;
+        let coordinator = east.session().client().coordinator("readers").await.unwrap().unwrap();
+        east.ok("link demote dr --topics .* --rebootstrap").await;
+
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "readers".to_owned(),
+            member_id: "member".to_owned(),
+            member_epoch: 1,
+            ..Default::default()
+        };
+        assert_eq!(coordinator.call(&request).await.unwrap().error_code, ErrorCode::CoordinatorNotAvailable.code());
+        assert!(coordinator.call(&request).await.is_err());
     });
 }
 
