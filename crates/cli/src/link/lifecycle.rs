@@ -54,7 +54,7 @@ impl Create {
     pub(super) async fn run(&self, session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
         let (name, settings) = (dialog.name, self.settings.applied_to(None));
         let source = check_source(session, &settings, dialog).await?;
-        dialog.note(format!("The link {name} mirrors {}.", settings_args::describe(&settings)))?;
+        dialog.note(format!("The link {name} mirrors {}.", settings_args::describe(&settings, false)))?;
 
         // The copy of ACLs deletes the local ones that the source lacks.
         let change = LinkChange::Create { settings, source };
@@ -90,16 +90,16 @@ async fn check_source(
 impl Alter {
     pub(super) async fn run(&self, session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
         let name = dialog.name;
-        let earlier = links::stored(session, name).await?.ok_or_else(|| links::no_such_link(name))?.link.settings;
-        let starts_acls = self.settings.acls && !earlier.copies_acls;
+        let link = links::stored(session, name).await?.ok_or_else(|| links::no_such_link(name))?.link;
+        let starts_acls = self.settings.acls && !link.settings.copies_acls && !link.has_promoted;
 
-        let mut settings = self.settings.applied_to(Some(earlier));
+        let mut settings = self.settings.applied_to(Some(link.settings));
         settings.copies_acls &= !self.no_acls;
         settings.bytes_per_second_max = settings.bytes_per_second_max.filter(|_| !self.no_rate);
         if starts_acls {
             check_source(session, &settings, dialog).await?;
         }
-        dialog.note(format!("The link {name} mirrors {}.", settings_args::describe(&settings)))?;
+        dialog.note(format!("The link {name} mirrors {}.", settings_args::describe(&settings, link.has_promoted)))?;
 
         let change = LinkChange::Alter { settings, deletes_mirrors: self.delete_mirrors };
         let has_warnings = dialog.preview(session, &change).await?;

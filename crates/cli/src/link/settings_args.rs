@@ -83,9 +83,10 @@ impl PatternArgs {
 }
 
 /// Describes the settings as in "topics `.*` and groups `a.*` except `ab`, ACLs".
-pub fn describe(settings: &LinkSettings) -> String {
+pub fn describe(settings: &LinkSettings, has_promoted: bool) -> String {
     let mut parts = vec![describe_selection(settings)];
-    parts.extend(settings.copies_acls.then(|| "ACLs".to_owned()));
+    let acls = if has_promoted { "no ACLs since the first promotion" } else { "ACLs" };
+    parts.extend(settings.copies_acls.then(|| acls.to_owned()));
     parts.extend(settings.bytes_per_second_max.map(|rate| format!("at most {}/s", crate::size(rate))));
     parts.extend(settings.replication_factor.map(|factor| format!("replication factor {factor}")));
     parts.extend(settings.topic_configs.iter().map(|(key, value)| format!("{key}={value}")));

@@ -129,7 +129,8 @@ fn print_links(statuses: &[LinkStatus], console: &mut Console) -> Result<(), Fai
 
 fn print_link(status: &LinkStatus, console: &mut Console) -> Result<(), Failure> {
     print_links(std::slice::from_ref(status), console)?;
-    console.print(&printable(&format!("settings: {}", settings_args::describe(&status.link.settings))))?;
+    let settings = settings_args::describe(&status.link.settings, status.link.has_promoted);
+    console.print(&printable(&format!("settings: {settings}")))?;
     console.print(&format!("groups: {} held, {} open\n", status.held_groups, status.open_groups))?;
 
     let mut table = Table::new(&["TOPIC", "STATE", "PARTITIONS", "LAG", "IN_POINT"]);

@@ -115,6 +115,11 @@ pub(super) fn check_settings(draft: &ChangeDraft<'_>, settings: &LinkSettings) -
 pub(super) fn alter(draft: &mut ChangeDraft<'_>, settings: &LinkSettings, deletes_mirrors: bool) -> Result<(), String> {
     let link = draft.link_in(Phase::Mirroring, "be altered")?;
     check_settings(draft, settings)?;
+    if link.has_promoted && settings.copies_acls && !link.settings.copies_acls {
+        return Err(
+            "A link copies no ACLs after its first promotion. Create them here with `ottla acl add`.".to_owned()
+        );
+    }
 
     let (topics, groups) = (Selection::of(&settings.topics), Selection::of(&settings.groups));
     delete_mirrors(draft, deletes_mirrors, |topic| !topics.has_topic(&topic.name))?;

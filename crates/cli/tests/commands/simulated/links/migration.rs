@@ -2,6 +2,7 @@
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use serde_json::json;
 
+use super::compacted_sources::link_to_kafka;
 use super::sites::{AUTHORIZER, assert_mirrored, with_sites};
 use crate::harness::row;
 use crate::simulated::cluster::{Cluster, User};
@@ -287,6 +288,17 @@ async fn hinted_leader(cluster: &Cluster, leader_epoch: Option<i32>) -> i32 {
     let partition = &response.responses[0].partitions[0];
     assert_ne!(partition.error_code, 0);
     partition.current_leader.leader_id
+}
+
+#[test]
+fn a_link_does_not_accept_to_copy_acls_after_its_first_promotion() {
+    with_sites(1, &AUTHORIZER, async |old, new| {
+        old.ok("topic create orders -p 1").await;
+        link_to_kafka(&new, false, None).await;
+        new.catch_up().await;
+        new.ok("link promote dr --topic orders").await;
+        new.expect("link alter dr --acls", 1, "copies no ACLs after its first promotion").await;
+    });
 }
 
 #[test]
