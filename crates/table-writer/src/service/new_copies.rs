@@ -10,7 +10,7 @@ use record::{LeaderEpoch, Offset};
 
 use super::Tables;
 use super::host::Host;
-use super::position_check::{CHUNK_MIB, batch_before, not_compared};
+use super::position_check::{CHUNK_MIB, batch_before, is_before_restore, not_compared};
 
 /// A partition whose log has lost records of the table, which may return.
 pub(super) struct NewCopy {
@@ -43,9 +43,11 @@ impl NewCopy {
         };
 
         // The records are new ones if the link has found the clusters to differ where the log was cut. The offset 0 also
-        // stands for an unknown one.
+        // stands for an unknown one. What a restore has lost of the table's records is not what the link has compared.
         let repaired = image.operations.link_repaired_end(id);
-        if repaired.is_some_and(|it| epoch.0 < it.epoch && it.equal_end > 0 && it.equal_end == kept_end.0) {
+        let is_cut_by_link =
+            repaired.is_some_and(|it| epoch.0 < it.epoch && it.equal_end > 0 && it.equal_end == kept_end.0);
+        if is_cut_by_link && !is_before_restore(image, id, position) {
             return Continue(());
         }
 

@@ -2,7 +2,7 @@
 //! again, so only the last batch that was read can tell its log from the table's. After the bucket has changed hands, that
 //! batch must be there. When a writer merely starts, it must only not have been replaced.
 use iceberg_format::Position;
-use metadata::PartitionId;
+use metadata::{Image, PartitionId};
 use private_api::tables::PartitionEnds;
 use record::{BatchView, LeaderEpoch};
 
@@ -13,6 +13,8 @@ use super::schedule::{Assignment, checked};
 
 /// The memory of the one chunk that is read.
 pub(super) const CHUNK_MIB: u32 = 2;
+/// So many transaction markers fit into that chunk.
+const MARKERS_MAX: i64 = 10_000;
 const NO_LEADER: &str = "it has no leader that responds";
 
 impl Tables {
@@ -25,7 +27,8 @@ impl Tables {
         position: Position,
     ) -> Result<bool, String> {
         let (id, next) = ((writer.topic_id, partition), position.next_offset.0);
-        if next == 0 || self.is_before_restore(id, position) {
+        let image = self.state.lock().image.clone();
+        if next == 0 || is_before_restore(&image, id, position) {
             return Ok(!position.is_unconfirmed);
         }
         let Some(crc) = position.batch_crc else { return Ok(false) };
@@ -58,17 +61,40 @@ impl Tables {
         found
     }
 
-    /// A restore skips leader epochs, so those show where its log parts from the table. A partition that was created after
-    /// the restore has skipped none. A position without an epoch may be of any time, and is safe only within what was
-    /// restored.
-    fn is_before_restore(&self, id: PartitionId, position: Position) -> bool {
-        let image = self.state.lock().image.clone();
-        let (current, restores) = (image.topics.partition(id).map(|it| it.leader_epoch), image.restores());
-        if position.leader_epoch.is_none() {
-            return restores.iter().map(|it| it.of(id)).min().is_some_and(|end| position.next_offset <= end);
+    /// Whether the log has lost the records from `kept` to the table's `position`, and has only markers in their place.
+    pub(super) async fn is_loss_unfilled(
+        &self,
+        host: &dyn Host,
+        (topic, partition): PartitionId,
+        position: Position,
+        kept: Position,
+        ends: PartitionEnds,
+    ) -> bool {
+        // Without an epoch that has ended, the log's end would pass for the start of the loss however it grows.
+        let has_epoch_ended = ends.epoch_end.is_some() && position.leader_epoch.0 < ends.leader_epoch;
+        let unread = ends.log_end - kept.next_offset.0;
+        if !has_epoch_ended || unread > MARKERS_MAX || ends.log_end > position.next_offset.0 {
+            return false;
         }
-        restores.iter().any(|it| position.leader_epoch < it.epoch && current.is_none_or(|epoch| it.epoch <= epoch))
+        if unread <= 0 || ends.last_stable_offset <= kept.next_offset.0 {
+            return true;
+        }
+
+        let _memory = self.memory_mib.acquire_many(CHUNK_MIB).await;
+        let Ok(chunk) = host.read(topic, (partition, kept.next_offset.0, None)).await else { return false };
+        let markers = chunk.batches().take_while(BatchView::is_control);
+        markers.last().is_some_and(|last| last.next_offset().0 >= ends.last_stable_offset)
     }
+}
+
+/// A restore skips leader epochs, so those show where its log parts from the table. A partition that was created after the
+/// restore has skipped none. A position without an epoch may be of any time, and is safe only within what was restored.
+pub(super) fn is_before_restore(image: &Image, id: PartitionId, position: Position) -> bool {
+    let (current, restores) = (image.topics.partition(id).map(|it| it.leader_epoch), image.restores());
+    if position.leader_epoch.is_none() {
+        return restores.iter().map(|it| it.of(id)).min().is_some_and(|end| position.next_offset <= end);
+    }
+    restores.iter().any(|it| position.leader_epoch < it.epoch && current.is_none_or(|epoch| it.epoch <= epoch))
 }
 
 /// A batch that compaction has rewritten has none, since each replica compacts on its own.

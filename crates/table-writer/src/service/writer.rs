@@ -366,7 +366,9 @@ impl Writer {
                 continue;
             }
             let lost = before.filter(|before| position.next_offset < before.next_offset);
-            if let Some(before) = lost.filter(|_| gap.is_none() && ends.log_end <= position.next_offset.0) {
+            if let Some(before) = lost.filter(|_| gap.is_none())
+                && Box::pin(self.tables.is_loss_unfilled(&*self.host, id, before, position, ends)).await
+            {
                 // A link may yet bring the lost records back, so the position stays until others have taken their place.
                 position = before;
             } else if let Some(before) = lost {

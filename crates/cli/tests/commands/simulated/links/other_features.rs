@@ -95,6 +95,34 @@ fn a_table_keeps_its_position_in_a_former_source_that_had_lost_its_records_befor
 }
 
 #[test]
+fn a_table_that_is_reset_beyond_the_end_of_its_log_gets_all_later_records() {
+    with_tiered_sites(async |east, _, _| {
+        sim_cluster::expect_errors(&["a table has stopped", "does not own the bucket"]);
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.ok("topic create orders -p 1 --set ottla.table=raw").await;
+        east.write("orders", 0, "a").await;
+        let backups: Vec<_> = east.hosts.values().map(|host| host.disk().fork()).collect();
+        east.write("orders", 0, "b c d").await;
+        assert_eq!(flushed_rows(&east).await, 4);
+        east.sleep(300).await;
+
+        for ((id, host), backup) in east.hosts.iter().zip(backups) {
+            east.kill(*id).await;
+            host.replace_disk(backup);
+        }
+        east.start(1..=3).await;
+        east.until("the claim", async || east.run("tier claim --yes").await.code == 0).await;
+        east.sleep(120).await;
+        east.until_finding("table-stopped", &["orders"]).await;
+
+        east.ok("table reset orders --continue").await;
+        assert_eq!(flushed_rows(&east).await, 4);
+        east.write("orders", 0, "x").await;
+        assert_eq!(flushed_rows(&east).await, 5);
+    });
+}
+
+#[test]
 fn a_table_gets_only_the_records_that_replace_a_lost_tail_although_the_reversal_empties_the_log() {
     for (tail, rows) in [("m=lost", 7), ("m=lost n=lost o=lost", 9)] {
         with_tiered_sites(async move |east, west, _| {
