@@ -36,7 +36,7 @@ struct Round {
     reports: Arc<Reports>,
     is_atomic: bool,
     /// See [`Round::offsets`].
-    keeps_higher_offsets: bool,
+    has_source_gone_back: bool,
 }
 
 impl Coordinator {
@@ -136,9 +136,8 @@ impl Coordinator {
         let image = self.context().image();
         let topics = self.topics(&image);
         let reports = self.read_mirrors(&image, &topics).await;
-        let is_atomic = self.link.is_atomic();
-        let keeps_higher_offsets = is_atomic && has_source_gone_back(&topics);
-        let round = Round { image, topics, stored, latest, previous, reports, is_atomic, keeps_higher_offsets };
+        let (is_atomic, has_source_gone_back) = (self.link.is_atomic(), has_source_gone_back(&topics));
+        let round = Round { image, topics, stored, latest, previous, reports, is_atomic, has_source_gone_back };
 
         // A refused update is planned again from the next image.
         let epochs = round.topics.keys().filter_map(|name| round.new_source_epochs(name));
@@ -437,7 +436,7 @@ impl Round {
 
     /// The offsets that a group is to have. Outside of the point, none lies beyond the records that were mirrored.
     ///
-    /// A mirror may have stopped because its source has gone back, and the source's offsets are then of another history. So
+    /// If a mirror has stopped because its source has gone back, the source's offsets may be of another history. Then
     /// those in a stopped mirror stay, and on a standby no others fall, since it keeps the output of their records.
     fn offsets(
         &self,
@@ -448,7 +447,8 @@ impl Round {
     ) -> GroupOffsets {
         let is_followed = |name: &String| {
             let linked = self.topics.get(name).map(|(_, linked)| linked);
-            linked.is_some_and(|it| point.topic(name, it).is_some() && !matches!(it.state, TopicState::Stopped(_)))
+            let is_frozen = |it: &LinkedTopic| self.has_source_gone_back && matches!(it.state, TopicState::Stopped(_));
+            linked.is_some_and(|it| point.topic(name, it).is_some() && !is_frozen(it))
         };
         let mut offsets = stored.clone();
         offsets.retain(|name, _| !is_followed(name) && self.image.topics.by_name(name).is_some());
@@ -465,7 +465,8 @@ impl Round {
             offsets.insert(name.clone(), entries.collect_map());
         }
 
-        for (name, partitions) in stored.iter().filter(|(name, _)| self.keeps_higher_offsets && is_followed(name)) {
+        let keeps_higher_offsets = self.is_atomic && self.has_source_gone_back;
+        for (name, partitions) in stored.iter().filter(|(name, _)| keeps_higher_offsets && is_followed(name)) {
             for (index, entry) in partitions {
                 let wanted = offsets.entry(name.clone()).or_default().entry(*index).or_insert_with(|| entry.clone());
                 if wanted.0 < entry.0 {

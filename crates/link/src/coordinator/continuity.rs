@@ -22,11 +22,10 @@ pub(super) enum Continuity {
 }
 
 impl Continuity {
-    /// A promotion or a verification that `is_asked` for needs the source's current state, and fails if a mirror stops.
-    pub fn of(coordinator: &Coordinator, reading: &SourceReading, returned_at: Instant, is_asked: bool) -> Self {
+    pub fn of(coordinator: &Coordinator, reading: &SourceReading, returned_at: Instant) -> Self {
         let (now, image) = (coordinator.context().now(), coordinator.context().image());
-        let is_new = image.operations.link(coordinator.name()).is_some_and(|link| !link.has_listed_topics);
         let topics = coordinator.topics(&image);
+        let is_new = !topics.values().any(|(_, it)| matches!(it.state, TopicState::Mirror | TopicState::Stopped(_)));
         let state = coordinator.state.lock();
 
         let is_shorter = |name: &String, linked: &LinkedTopic| {
@@ -40,7 +39,7 @@ impl Continuity {
 
         if topics.iter().any(|(name, (_, linked))| linked.state.is_fetched() && is_shorter(name, linked)) {
             Self::Unchecked
-        } else if is_new || is_asked || has_later_point {
+        } else if is_new || has_later_point {
             Self::Checked
         } else if now.since(returned_at) >= POINT_WAIT {
             Self::PartlyChecked(state.reports.clone())

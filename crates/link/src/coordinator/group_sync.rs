@@ -1,12 +1,13 @@
 //! Holds the source's groups that have offsets in the link's topics, and names those whose offsets the link cannot copy.
 use std::collections::BTreeMap;
 
+use broker_services::future_combinators::before;
 use env::collections::Collect;
 use metadata::Image;
 use metadata::links::Selection;
 use private_api::links::{GROUPS_MAX, GroupOffsets, GroupState, LinkUpdate, SourceGroup, SourceReading, TopicState};
 
-use super::source_sync::{METADATA_WAIT, lagging_metadata};
+use super::source_sync::{METADATA_WAIT, SEARCH_TIMEOUT, lagging_metadata};
 use super::{Coordinator, LinkedTopics, store};
 use crate::task::concurrently;
 
@@ -32,9 +33,10 @@ pub(super) async fn follow(
     let mut changes = find_lost_and_returned(coordinator, reading, &known, is_due).await?;
     omitted.retain(|id, reason| reason == SHARE_GROUP_REASON || !is_due && reading.groups.contains_key(id));
 
-    // A broker that the source still lists may be down, for which the recovery point does not wait.
+    // A listing that fails leaves the share groups of the last one.
     let selection = Selection::of(&coordinator.link.settings.groups);
-    if is_due && let Ok(ids) = Box::pin(coordinator.source.share_groups(&selection)).await {
+    let listing = Box::pin(coordinator.source.share_groups(&selection));
+    if is_due && let Some(Ok(ids)) = before(&*context.broker.env.clock, context.now() + SEARCH_TIMEOUT, listing).await {
         omitted.clear();
         omitted.extend(ids.into_iter().map(|id| (id, SHARE_GROUP_REASON.to_owned())));
     }

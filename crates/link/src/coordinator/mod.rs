@@ -85,6 +85,8 @@ struct State {
     copying_again_since: Option<Instant>,
     /// When a query has last asked for a new point, which must come with the current configs and ACLs.
     asked_at: Option<Instant>,
+    /// When those were last copied.
+    compared_at: Option<Instant>,
     /// The topics that have grown at the source between two readings after the link's promotion.
     grown_topics: BTreeSet<String>,
     /// The time for which queries have waited for a new point in vain.
@@ -211,7 +213,8 @@ impl Coordinator {
             self.context().sleep_unless(self.point_committed.notified(), FRESH_POINT_RETRY).await;
 
             let (mut state, now) = (self.state.lock(), self.context().now());
-            if let Some(fresh) = state.committed.clone().filter(|it| it.point.began_at >= asked_at) {
+            let has_configs = state.compared_at >= Some(asked_at);
+            if let Some(fresh) = state.committed.clone().filter(|it| has_configs && it.point.began_at >= asked_at) {
                 return Ok(fresh);
             }
             if now.since(called_at) >= FRESH_POINT_WAIT {

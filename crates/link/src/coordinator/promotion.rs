@@ -11,7 +11,7 @@ use private_api::links::{
 
 use super::point::{CommittedPoint, partitions_of};
 use super::source_sync::Unmirrored;
-use super::{Coordinator, LinkedTopics, version_of};
+use super::{Coordinator, LinkedTopics, SHARE_GROUP_REASON, has_source_gone_back, version_of};
 
 /// A topic that has had no record for this long has no busy producer.
 const STILL_FOR: Duration = Duration::from_secs(3);
@@ -85,6 +85,10 @@ impl Coordinator {
         }
         plan.obstacles.extend(opened.iter().filter_map(|id| check_group(&fresh, &topics, id).err()));
 
+        if !opened.is_empty() && self.link.is_atomic() && has_source_gone_back(&topics) {
+            plan.warnings
+                .push("Since the source has lost records, no offset of these groups has fallen with it.".to_owned());
+        }
         plan.warnings.extend(opened.iter().filter_map(|id| missing_offset(&fresh, id)));
 
         // A demoted partition is final only without such records.
@@ -104,9 +108,14 @@ impl Coordinator {
             plan.obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Demoted));
         } else {
             let reads_chosen = |id: &String| reading.groups.get(id).is_some_and(|it| it.offsets.keys().any(is_chosen));
-            let mut groups = self.state.lock().unmirrored.groups.clone();
+            let Unmirrored { mut topics, mut groups, .. } = self.state.lock().unmirrored.clone();
+            let share_groups = groups.extract_if(.., |_, reason| reason == SHARE_GROUP_REASON).collect_map();
+            topics.retain(|name, _| chosen.iter().any(|(chosen, _)| *chosen == name));
             groups.retain(|id, _| query.groups.contains(id) || reads_chosen(id));
-            plan.obstacles.extend(Unmirrored { groups, ..Unmirrored::default() }.omissions(name));
+
+            // The source does not tell which topics a share group reads.
+            plan.warnings.extend(Unmirrored { groups: share_groups, ..Unmirrored::default() }.omissions(name));
+            plan.obstacles.extend(Unmirrored { topics, groups, ..Unmirrored::default() }.omissions(name));
         }
         if is_whole && plan.obstacles.is_empty() {
             match self.source.check_no_hidden_name(&self.link.settings, reading).await {

@@ -74,7 +74,7 @@ impl Coordinator {
         let reading = self.source.read(cluster, &query).await.inspect_err(|_| sync.note_absence())?;
         let still_for = note_stillness(stillness, &reading, began_at, context.now());
         if is_mirroring {
-            sync.follow(self, &reading).await?;
+            sync.follow(self, &reading, began_at).await?;
         }
 
         let is_same = |name: &String, id: &Option<String>| reading.topics.get(name).is_some_and(|it| it.id == *id);

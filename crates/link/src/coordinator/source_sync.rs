@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use broker_services::future_combinators::before;
 use client::Topics;
 use env::Instant;
 use env::collections::Collect;
@@ -24,6 +25,8 @@ use crate::source::is_replaced;
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the source's log directories are searched for topics that it hides.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a recovery point waits for such a search, or for a listing of share groups.
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const METADATA_WAIT: Duration = Duration::from_secs(10);
 /// The source's leader epoch is stored again when it has risen this far. A promotion leaves room for much more.
 const EPOCH_STEP: i32 = 1_000;
@@ -35,7 +38,7 @@ const NEW_WITHIN: Duration = Duration::from_secs(30);
 pub(super) struct SourceSync {
     compared_at: Option<Instant>,
     searched_at: Option<Instant>,
-    /// When the first reading since the source's last absence has arrived.
+    /// When the first reading since the source's last absence has begun.
     returned_at: Option<Instant>,
     unmirrored: Unmirrored,
 }
@@ -53,12 +56,17 @@ pub(super) struct Unmirrored {
 }
 
 impl SourceSync {
-    pub async fn follow(&mut self, coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
+    pub async fn follow(
+        &mut self,
+        coordinator: &Coordinator,
+        reading: &SourceReading,
+        began_at: Instant,
+    ) -> Result<(), String> {
         let now = coordinator.context().now();
         let asked_at = coordinator.state.lock().asked_at;
         let is_asked = asked_at.is_some() && self.compared_at <= asked_at;
         let is_due = is_asked || self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL);
-        let continuity = Continuity::of(coordinator, reading, *self.returned_at.get_or_insert(now), is_asked);
+        let continuity = Continuity::of(coordinator, reading, *self.returned_at.get_or_insert(began_at));
 
         self.find_deleted_topics(coordinator, reading).await?;
         self.find_hidden_topics(coordinator, reading).await;
@@ -74,7 +82,9 @@ impl SourceSync {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
             self.compared_at = Some(now);
         }
-        coordinator.state.lock().unmirrored = self.unmirrored.clone();
+
+        let mut state = coordinator.state.lock();
+        (state.unmirrored, state.compared_at) = (self.unmirrored.clone(), self.compared_at);
         Ok(())
     }
 
@@ -111,12 +121,15 @@ impl SourceSync {
         Ok(())
     }
 
-    /// The recovery point does not wait for a search that fails, and the first point for none at all.
+    /// The first recovery point does not wait for a search.
     async fn find_hidden_topics(&mut self, coordinator: &Coordinator, reading: &SourceReading) {
         let now = coordinator.context().now();
         if self.compared_at.is_some() && self.searched_at.is_none_or(|at| now.since(at) >= SEARCH_INTERVAL) {
             self.searched_at = Some(now);
-            if let Ok(hidden) = Box::pin(coordinator.source.hidden_topics(&coordinator.link.settings, reading)).await {
+            let search = Box::pin(coordinator.source.hidden_topics(&coordinator.link.settings, reading));
+            if let Some(Ok(hidden)) =
+                before(&*coordinator.context().broker.env.clock, now + SEARCH_TIMEOUT, search).await
+            {
                 self.unmirrored.hidden_topics = hidden.unwrap_or_default();
             }
         }

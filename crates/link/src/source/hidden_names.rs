@@ -3,9 +3,9 @@
 use client::{CallError, Topics};
 use metadata::links::Selection;
 use private_api::links::{LinkSettings, NamePatterns, SourceReading};
-use protocol::ErrorCode;
 use protocol::describe_groups_request::DescribeGroupsRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use protocol::{ApiKey, ErrorCode};
 
 use super::{REQUEST_TIMEOUT, Source};
 use crate::context::some_of;
@@ -83,7 +83,10 @@ impl Source {
         let topics = connection.call_within(&request, 8..=12, REQUEST_TIMEOUT).await.map_err(failed)?.topics;
 
         // With allow.everyone.if.no.acl.found, the link may do anything to a name without ACLs, and the others are hidden.
-        let has_no_acl = topics.iter().any(|it| it.topic_authorized_operations.max(0) & MAY_DELETE != 0);
+        // A product that describes its log directories to nobody has a security model of its own.
+        let is_like_kafka = connection.version_of(ApiKey::DescribeLogDirs, 1..=4).is_ok();
+        let has_no_acl =
+            is_like_kafka && topics.iter().any(|it| it.topic_authorized_operations.max(0) & MAY_DELETE != 0);
         let is_refused = topics.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
         if Selection::of(&settings.topics).matches(PROBE_NAME) && (has_no_acl || is_refused) {
             return Ok(Some("topics"));

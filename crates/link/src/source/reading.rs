@@ -121,7 +121,7 @@ impl Source {
                 if is_unknown || read.is_none_or(|read| end.is_ok_and(|end| end > read.high_watermark)) {
                     return Err(format!(
                         "{topic}-{index} may have records above its high watermark at the source. Let the source's followers \
-                         catch up, or lower min.insync.replicas there."
+                         catch up."
                     ));
                 }
             }

@@ -216,7 +216,7 @@ fn a_restored_source_gives_the_standby_neither_its_old_retention_nor_its_old_acl
         standby.catch_up().await;
 
         source.kill(1).await;
-        standby.sleep(30).await;
+        assert_ne!(standby.run("link verify dr").await.code, 0);
         source.hosts[&1].replace_disk(backup);
         source.start([1]).await;
         standby.until_finding("link-incomplete", &["its ACLs may be old ones"]).await;
@@ -527,6 +527,7 @@ fn a_mirror_with_more_partitions_than_its_source_is_not_switched_over_to() {
         let switchover = format!("link switchover dr --source-bootstrap-server {}", source.address());
         standby.until_finding("link-incomplete", &["fewer partitions at the source"]).await;
         standby.expect(&switchover, 11, "fewer partitions").await;
+        standby.expect("link promote dr --topic orders --wait 10s", 11, "fewer partitions").await;
         standby.ok("link alter dr --exclude-topics orders --delete-mirrors").await;
         standby.ok("link alter dr --exclude-topics other").await;
         standby.catch_up().await;
