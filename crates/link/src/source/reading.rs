@@ -141,7 +141,7 @@ impl Source {
         };
 
         let mut ids = Vec::new();
-        for listed in concurrently(cluster.brokers.keys().map(|broker| list(broker))).await {
+        for listed in concurrently(cluster.brokers.keys().map(&list)).await {
             let listed = listed.map_err(|error: CallError| self.describe(&error))?.into_iter();
             let wanted = listed.filter(|it| it.group_type == SHARE_TYPE && selection.has_group(&it.group_id));
             ids.extend(wanted.map(|it| it.group_id));
