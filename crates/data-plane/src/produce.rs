@@ -2,6 +2,7 @@
 //! request order, but a later Produce of the connection may run while this one waits for its acks.
 mod refused_producers;
 mod schema_validation;
+mod shared_producer_ids;
 mod topic_lookup;
 mod transaction_verification;
 
@@ -105,6 +106,12 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                 && is_elected(call, replica).await
             {
                 appended = appender.append(&known, index, &records).await;
+            }
+            if let Ok((partition, original)) = &appended
+                && original.is_duplicate
+                && !Box::pin(shared_producer_ids::is_retry(&call.broker.image(), partition, &records, original)).await
+            {
+                appended = Err(Refused::Code(ErrorCode::OutOfOrderSequenceNumber));
             }
             responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
             if let Err(Refused::Append(partition, _) | Refused::Schema(partition, _)) = &appended {

@@ -58,14 +58,8 @@ pub async fn plan(
             false => skip_obstacle(&mut reader, &log).await?,
         };
         if truncation.is_some() {
-            // A consumer that goes back below the log start offset may be reset to the end. The source may lack the partition.
-            let start =
-                reader.read_offsets(Side::Source).await.map(|source| source.log_start).unwrap_or_else(|error| {
-                    warnings.push(format!(
-                        "{name}/{index} cannot be read at the source, so its groups may go back to 0: {error}."
-                    ));
-                    0
-                });
+            // A consumer that goes back below the log start offset may be reset to the end.
+            let start = reader.read_offsets(Side::Source).await?.log_start;
             equal_ends.insert(index, if equal_end < log.end { equal_end.max(start) } else { i64::MAX });
         }
 

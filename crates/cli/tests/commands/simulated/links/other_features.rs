@@ -305,7 +305,7 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
         old.ok("topic create orders -p 1").await;
         new.ok("topic create logs -p 1").await;
         new.begin_transaction("logs", "a").await.commit_transaction().await.unwrap();
-        new.ok("topic create audit -p 1").await;
+        new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
         new.create_link().await;
         new.ok("link promote dr").await;
         new.ok("link delete dr").await;
@@ -320,8 +320,10 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
             for _ in 0..2 {
                 assert_eq!(produce_first_batch(&new, topic, "local", now_ms).await, 0);
             }
-            let refusal = produce_first_batch(&new, topic, "moved", now_ms + 1).await;
-            assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
+            for timestamp_ms in [now_ms, now_ms + 1] {
+                let refusal = produce_first_batch(&new, topic, "moved", timestamp_ms).await;
+                assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
+            }
             assert_eq!(new.records(topic).await, "0@0:local");
         }
     });
@@ -340,6 +342,8 @@ fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() 
             new.create_link().await;
             new.ok("link promote dr").await;
             assert_eq!(produce_first_batch(&new, "orders", "a", now_ms).await, 0);
+            let refusal = produce_first_batch(&new, "orders", "of a local producer", now_ms).await;
+            assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
             assert_eq!(new.records("orders").await, "0@0:a");
         });
     }
