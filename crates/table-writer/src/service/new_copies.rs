@@ -47,7 +47,9 @@ impl NewCopy {
         let repaired = image.operations.link_repaired_end(id);
         let is_cut_by_link =
             repaired.is_some_and(|it| epoch.0 < it.epoch && it.equal_end > 0 && it.equal_end == kept_end.0);
-        if is_cut_by_link && !is_before_restore(image, id, position) {
+        let is_cut_by_restore = is_before_restore(image, id, position)
+            && image.restores().iter().any(|it| it.of(id) < position.next_offset);
+        if is_cut_by_link && !is_cut_by_restore {
             return Continue(());
         }
 

@@ -13,7 +13,7 @@ use super::schedule::{Assignment, checked};
 
 /// The memory of the one chunk that is read.
 pub(super) const CHUNK_MIB: u32 = 2;
-/// So many transaction markers fit into that chunk.
+/// More offsets than this are not searched for records.
 const MARKERS_MAX: i64 = 10_000;
 const NO_LEADER: &str = "it has no leader that responds";
 
@@ -61,7 +61,8 @@ impl Tables {
         found
     }
 
-    /// Whether the log has lost the records from `kept` to the table's `position`, and has only markers in their place.
+    /// Whether the log has lost the records from `kept` to the table's `position`, and has only markers in their place. The
+    /// error says why the log cannot tell yet.
     pub(super) async fn is_loss_unfilled(
         &self,
         host: &dyn Host,
@@ -69,21 +70,24 @@ impl Tables {
         position: Position,
         kept: Position,
         ends: PartitionEnds,
-    ) -> bool {
+    ) -> Result<bool, String> {
         // Without an epoch that has ended, the log's end would pass for the start of the loss however it grows.
         let has_epoch_ended = ends.epoch_end.is_some() && position.leader_epoch.0 < ends.leader_epoch;
-        let unread = ends.log_end - kept.next_offset.0;
-        if !has_epoch_ended || unread > MARKERS_MAX || ends.log_end > position.next_offset.0 {
-            return false;
-        }
-        if unread <= 0 || ends.last_stable_offset <= kept.next_offset.0 {
-            return true;
+        let mut from = kept.next_offset.0;
+        if !has_epoch_ended || ends.log_end - from > MARKERS_MAX || ends.log_end > position.next_offset.0 {
+            return Ok(false);
         }
 
         let _memory = self.memory_mib.acquire_many(CHUNK_MIB).await;
-        let Ok(chunk) = host.read(topic, (partition, kept.next_offset.0, None)).await else { return false };
-        let markers = chunk.batches().take_while(BatchView::is_control);
-        markers.last().is_some_and(|last| last.next_offset().0 >= ends.last_stable_offset)
+        while from < ends.last_stable_offset {
+            let chunk = host.read(topic, (partition, from, None)).await.map_err(|why| not_compared(partition, &why))?;
+            if chunk.batches().any(|batch| !batch.is_control()) {
+                return Ok(false);
+            }
+            let end = chunk.batches().last().map(|last| last.next_offset().0).filter(|end| *end > from);
+            from = end.ok_or_else(|| not_compared(partition, "its leader returns no records"))?;
+        }
+        Ok(true)
     }
 }
 

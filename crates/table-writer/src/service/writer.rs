@@ -366,20 +366,26 @@ impl Writer {
                 continue;
             }
             let lost = before.filter(|before| position.next_offset < before.next_offset);
-            if let Some(before) = lost.filter(|_| gap.is_none())
-                && Box::pin(self.tables.is_loss_unfilled(&*self.host, id, before, position, ends)).await
-            {
-                // A link may yet bring the lost records back, so the position stays until others have taken their place.
-                position = before;
-            } else if let Some(before) = lost {
-                let (table, from, to) = (&self.assignment.table, before.next_offset.0, position.next_offset.0);
-                tracing::warn!(
-                    table,
-                    partition,
-                    from,
-                    to,
-                    "the log has lost records of the table, which reads it again"
-                );
+            if let Some(before) = lost {
+                let is_unfilled = Box::pin(self.tables.is_loss_unfilled(&*self.host, id, before, position, ends));
+                match if gap.is_none() { is_unfilled.await } else { Ok(false) } {
+                    // A link may yet bring the lost records back, so the position stays until others take their place.
+                    Ok(true) => position = before,
+                    Ok(false) => {
+                        let (table, from, to) = (&self.assignment.table, before.next_offset.0, position.next_offset.0);
+                        tracing::warn!(
+                            table,
+                            partition,
+                            from,
+                            to,
+                            "the log has lost records of the table, which reads it again"
+                        );
+                    }
+                    Err(reason) => {
+                        polled.problem.get_or_insert(reason);
+                        continue;
+                    }
+                }
             }
             if let Some(gap) = gap {
                 self.gaps.entry(partition).or_insert(gap.clone()).end = gap.end;

@@ -12,6 +12,7 @@ use clap::Parser;
 use cli::Console;
 use env::sim::{Host, Settings, World};
 use env::{BoxFuture, Env};
+use node::cluster_restore::{RestoreOptions, RestorePlan};
 use serde_json::Value;
 use sim_cluster::Wait;
 use tier::simulated_store::SimulatedStore;
@@ -135,6 +136,22 @@ impl Cluster {
 
     pub async fn kill(&self, id: i32) {
         self.nodes.lock().await.kill(id).await;
+    }
+
+    /// Replaces the disks of all nodes by empty ones, and starts the cluster again from its bucket.
+    pub async fn restore_from_bucket(&self) {
+        sim_cluster::fault_errors::LOST_LOGS.expect();
+        for (id, host) in &self.hosts {
+            self.kill(*id).await;
+            host.replace_disk(env::sim::disk::Disk::new(*id as u64));
+        }
+
+        let nodes = self.nodes.lock().await;
+        let (env, config) = (nodes.launch(1).env(), nodes.config(1));
+        drop(nodes);
+        let plan = Box::pin(RestorePlan::make(&env, &config, &RestoreOptions::default())).await.unwrap();
+        Box::pin(plan.run(&env, &config)).await.unwrap();
+        self.start(self.hosts.keys().copied()).await;
     }
 
     /// Restarts three brokers with an authorizer. They restart in turn, since nodes that are no super users cannot elect a
