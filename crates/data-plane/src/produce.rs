@@ -28,6 +28,7 @@ use smallvec::SmallVec;
 use storage::StateRefusal;
 use storage::batch_validation::ValidateError;
 
+use self::shared_producer_ids::check_retry;
 use self::topic_lookup::find_topic;
 use self::transaction_verification::Verified;
 use crate::request_context::Call;
@@ -109,9 +110,9 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
             }
             if let Ok((partition, original)) = &appended
                 && original.is_duplicate
-                && !Box::pin(shared_producer_ids::is_retry(&call.broker.image(), partition, &records, original)).await
+                && let Err(error) = Box::pin(check_retry(&call.broker.image(), partition, &records, original)).await
             {
-                appended = Err(Refused::Code(ErrorCode::OutOfOrderSequenceNumber));
+                appended = Err(Refused::Code(error));
             }
             responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
             if let Err(Refused::Append(partition, _) | Refused::Schema(partition, _)) = &appended {

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::end_txn_request::EndTxnRequest;
@@ -88,6 +89,46 @@ fn a_table_keeps_its_position_in_a_former_source_that_had_lost_its_records_befor
         expect_set_aside();
         east.start([2]).await;
         east.ok("link reverse dr").await;
+        west.write("orders", 0, "d").await;
+        east.catch_up().await;
+        assert_eq!(flushed_rows(&east).await, 4);
+    });
+}
+
+#[test]
+fn a_table_keeps_its_position_in_a_restored_source_whose_lost_offsets_have_only_a_marker() {
+    with_tiered_sites(async |east, west, _| {
+        sim_cluster::fault_errors::OUTAGE.expect();
+        let configs = "remote.storage.enable=true remote.copy.lag.ms=1 segment.ms=1000 ottla.table=raw";
+        east.ok(&format!("topic create orders -p 1 --set {}", configs.replace(' ', " --set "))).await;
+        east.write("orders", 0, "a").await;
+        east.sleep(5).await;
+        east.write("orders", 0, "b,c").await;
+        assert_eq!(flushed_rows(&east).await, 3);
+        west.create_link().await;
+        east.sleep(90).await;
+        west.ok("link failover dr").await;
+
+        east.restore_from_bucket().await;
+        east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
+        east.sleep(30).await;
+        let (coordinator, end) = send_offset(&east, "readers").await;
+        let topic = AddPartitionsToTxnTopic { name: "orders".to_owned(), partitions: vec![0], ..Default::default() };
+        let add = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: end.transactional_id.clone(),
+            v3_and_below_producer_id: end.producer_id,
+            v3_and_below_producer_epoch: end.producer_epoch,
+            v3_and_below_topics: vec![topic],
+            ..Default::default()
+        };
+        coordinator.call_within(&add, 0..=3, TIMEOUT).await.unwrap();
+        assert_eq!(commit(&(coordinator, EndTxnRequest { committed: false, ..end })).await, 0);
+        assert_eq!((east.records("orders").await, flushed_rows(&east).await), ("0@0:a".to_owned(), 3));
+
+        expect_set_aside();
+        east.ok("link reverse dr").await;
+        east.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
+        east.ok("link repair dr orders").await;
         west.write("orders", 0, "d").await;
         east.catch_up().await;
         assert_eq!(flushed_rows(&east).await, 4);
@@ -325,6 +366,11 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
                 assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
             }
             assert_eq!(new.records(topic).await, "0@0:local");
+
+            // A retry is still a duplicate when its original is gone.
+            new.ok(&format!("topic trim {topic} --to 1 --yes")).await;
+            assert_eq!(produce_first_batch(&new, topic, "local", now_ms).await, 0);
+            assert_eq!(new.records(topic).await, "");
         }
     });
 }
