@@ -465,8 +465,12 @@ impl Round {
             offsets.insert(name.clone(), entries.collect_map());
         }
 
-        let keeps_higher_offsets = self.is_atomic && self.has_source_gone_back;
-        for (name, partitions) in stored.iter().filter(|(name, _)| keeps_higher_offsets && is_followed(name)) {
+        // A mirror that has stopped for another reason would not notice that its source has gone back.
+        let may_be_old =
+            |name: &String| self.has_source_gone_back || matches!(self.topics[name].1.state, TopicState::Stopped(_));
+        for (name, partitions) in
+            stored.iter().filter(|(name, _)| self.is_atomic && is_followed(name) && may_be_old(name))
+        {
             for (index, entry) in partitions {
                 let wanted = offsets.entry(name.clone()).or_default().entry(*index).or_insert_with(|| entry.clone());
                 if wanted.0 < entry.0 {

@@ -114,7 +114,7 @@ impl Coordinator {
             groups.retain(|id, _| query.groups.contains(id) || reads_chosen(id));
 
             // The source does not tell which topics a share group reads.
-            plan.warnings.extend(Unmirrored { groups: share_groups, ..Unmirrored::default() }.omissions(name));
+            plan.warnings.splice(..0, Unmirrored { groups: share_groups, ..Unmirrored::default() }.omissions(name));
             plan.obstacles.extend(Unmirrored { topics, groups, ..Unmirrored::default() }.omissions(name));
         }
         if is_whole && plan.obstacles.is_empty() {

@@ -37,6 +37,8 @@ const NEW_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct SourceSync {
     compared_at: Option<Instant>,
+    /// When the configs of all mirrors were last copied.
+    copied_all_at: Option<Instant>,
     searched_at: Option<Instant>,
     /// When the first reading since the source's last absence has begun.
     returned_at: Option<Instant>,
@@ -64,7 +66,7 @@ impl SourceSync {
     ) -> Result<(), String> {
         let now = coordinator.context().now();
         let asked_at = coordinator.state.lock().asked_at;
-        let is_asked = asked_at.is_some() && self.compared_at <= asked_at;
+        let is_asked = asked_at.is_some_and(|at| self.copied_all_at <= Some(at) && now.since(at) < COMPARISON_INTERVAL);
         let is_due = is_asked || self.compared_at.is_none_or(|at| now.since(at) >= COMPARISON_INTERVAL);
         let continuity = Continuity::of(coordinator, reading, *self.returned_at.get_or_insert(began_at));
 
@@ -82,9 +84,12 @@ impl SourceSync {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
             self.compared_at = Some(now);
         }
+        if is_due && matches!(continuity, Continuity::Checked) {
+            self.copied_all_at = Some(now);
+        }
 
         let mut state = coordinator.state.lock();
-        (state.unmirrored, state.compared_at) = (self.unmirrored.clone(), self.compared_at);
+        (state.unmirrored, state.compared_at) = (self.unmirrored.clone(), self.copied_all_at);
         Ok(())
     }
 

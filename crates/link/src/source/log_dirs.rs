@@ -6,6 +6,7 @@ use protocol::ApiKey;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
 use super::{REQUEST_TIMEOUT, Source};
+use crate::task::concurrently;
 
 const VERSIONS: std::ops::RangeInclusive<i16> = 1..=4;
 
@@ -16,16 +17,18 @@ impl Source {
         let (client, cluster) = self.metadata(Topics::None, None).await?;
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
 
+        let describe = async |broker: &i32| {
+            let connection = client.broker(*broker, Purpose::General).await?;
+            match connection.version_of(ApiKey::DescribeLogDirs, VERSIONS) {
+                Ok(_) => connection.call_within(&request, VERSIONS, REQUEST_TIMEOUT).await.map(Some),
+                Err(_) => Ok(None),
+            }
+        };
+
         let mut sizes: BTreeMap<String, BTreeMap<i32, u64>> = BTreeMap::new();
-        for broker in cluster.brokers.keys() {
-            let connection = client.broker(*broker, Purpose::General).await.map_err(failed)?;
-            if connection.version_of(ApiKey::DescribeLogDirs, VERSIONS).is_err() {
-                return Ok(None);
-            }
-            let response = connection.call_within(&request, VERSIONS, REQUEST_TIMEOUT).await.map_err(failed)?;
-            if response.error_code != 0 || response.results.is_empty() {
-                return Ok(None);
-            }
+        for response in concurrently(cluster.brokers.keys().map(&describe)).await {
+            let response = response.map_err(failed)?.filter(|it| it.error_code == 0 && !it.results.is_empty());
+            let Some(response) = response else { return Ok(None) };
 
             for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
                 let of_topic = sizes.entry(topic.name).or_default();
