@@ -52,6 +52,9 @@ impl Scenario {
             () = self.world.sleep(WAIT_MAX + Duration::from_secs(1)) => Err("it does not end".to_owned()),
         };
 
+        // The warning asks for the same command again.
+        let result =
+            result.and_then(|output| if output.contains("has not claimed a topic") { Err(output) } else { Ok(output) });
         match &result {
             Ok(output) => self.note("a command succeeds", output),
             Err(output) => self.note(format!("a command fails: {name}"), output),
