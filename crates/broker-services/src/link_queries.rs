@@ -14,6 +14,9 @@ pub trait LinkQueries: Send + Sync {
         caller: &'a dyn Visibility,
     ) -> BoxedFuture<'a, Result<Vec<u8>, QueryError>>;
 
+    /// Whether this broker has a directory for link files, so that a reversal can make its topics mirrors.
+    fn is_configured(&self) -> bool;
+
     fn notices(&self) -> Vec<Notice>;
 
     /// The links that this broker coordinates.

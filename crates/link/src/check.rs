@@ -75,7 +75,7 @@ impl Check {
         self.check_internal_topics();
         self.check_names(&reading);
         self.check_underscores(settings, &reading).await?;
-        self.check_configs(&source, &reading).await?;
+        self.check_configs(&reading).await?;
         self.check_tiering(settings, &reading).await?;
         self.check_records(&reading).await?;
         self.check_acls(settings).await;
@@ -186,7 +186,7 @@ impl Check {
         Ok(())
     }
 
-    async fn check_configs(&mut self, source: &SourceCluster, reading: &SourceReading) -> Result<(), String> {
+    async fn check_configs(&mut self, reading: &SourceReading) -> Result<(), String> {
         let configs = self.source.topic_configs(&reading.topics.keys().collect::<Vec<_>>()).await?;
         let refused = some_of(configs.iter().filter(|(_, configs)| configs.is_err()).map(|(name, _)| name));
         if !refused.is_empty() {
@@ -196,11 +196,9 @@ impl Check {
             );
         }
 
-        if source.lacks_delete_horizons
-            && configs.values().flatten().any(|it| catalog::tombstone_lifetime_ms(it).is_some())
-        {
-            let text = "Kafka before 3.1 can remove old tombstones and abort markers during the first copy of a compacted \
-                        topic. So `ottla link verify --deep` must pass before its promotion.";
+        if configs.values().flatten().any(|it| catalog::tombstone_lifetime_ms(it).is_some()) {
+            let text = "The source can remove tombstones and abort markers during the first copy of a compacted topic. So \
+                        most of those are promoted only after `ottla link verify --deep`.";
             self.note(Severity::Info, text.to_owned());
         }
 
@@ -414,6 +412,7 @@ fn atomic_source(reading: &SourceReading) -> SourceCluster {
         id: reading.cluster_id.clone(),
         is_atomic: true,
         producer_id_ceiling: reading.producer_id_ceiling,
+        shared_producer_ids_end: reading.shared_producer_ids_end,
         schema_id_floor: reading.schema_id_floor,
         lacks_delete_horizons: false,
     }

@@ -186,6 +186,7 @@ fn merge(
     Ok(SourceReading {
         cluster_id: context.broker.cluster_id.clone(),
         producer_id_ceiling: image.next_producer_id.value(),
+        shared_producer_ids_end: image.operations.shared_producer_ids_end().0,
         schema_id_floor: image.operations.schema_id_floor(),
         link: image.operations.link(&query.name),
         topics,

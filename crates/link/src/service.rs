@@ -211,6 +211,10 @@ impl LinkQueries for Links {
         Box::pin(self.dispatch(request, caller))
     }
 
+    fn is_configured(&self) -> bool {
+        self.context.config.directory.is_some()
+    }
+
     fn notices(&self) -> Vec<Notice> {
         let mut notices: Vec<Notice> = self.coordinators().iter().flat_map(|it| it.notices()).collect();
 

@@ -140,15 +140,14 @@ impl OperationState {
         self.get(RETENTION_START)?.parse().ok()
     }
 
-    /// The end of the producer ids from before this cluster's first link. A producer that has come from a source may have one
-    /// of those too.
-    pub fn shared_producer_ids_end(&self) -> Option<ProducerId> {
-        self.get(SHARED_PRODUCER_IDS)?.parse().ok().map(ProducerId)
+    /// Below this id, two producers may have got the same one in different clusters, and have come here over links.
+    pub fn shared_producer_ids_end(&self) -> ProducerId {
+        ProducerId(self.get(SHARED_PRODUCER_IDS).and_then(|end| end.parse().ok()).unwrap_or(0))
     }
 
     pub fn producer_ids_end_before_links(&self) -> ProducerId {
         let of_links = self.links().map(|(_, link)| ProducerId(link.local_producer_ids_end));
-        of_links.chain(self.shared_producer_ids_end()).max().unwrap_or(ProducerId(0))
+        of_links.fold(self.shared_producer_ids_end(), ProducerId::max)
     }
 
     /// Whether the topic may have empty batches in the place of lost records. Another cluster may have those, which

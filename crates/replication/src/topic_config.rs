@@ -66,7 +66,6 @@ pub(crate) fn log_config_of(name: &TopicPartition, config: &TopicConfig) -> LogC
         compaction_lag_ms_max: config.max_compaction_lag_ms.unwrap_or(i64::MAX),
         producer_expiration_ms: config.producer_id_expiration_ms,
         renamed_at: None,
-        shared_producer_ids_end: record::ProducerId(0),
         link: None,
     }
 }

@@ -246,8 +246,6 @@ pub struct LogConfig {
     pub producer_expiration_ms: i64,
     /// The batches below this offset and up to this leader epoch were produced to a topic of another name.
     pub renamed_at: Option<record::OffsetAndEpoch>,
-    /// Two producers may have the same id below this one, since one has come from the source of a cluster link.
-    pub shared_producer_ids_end: record::ProducerId,
     /// It is boxed, since few logs have it.
     pub link: Option<Box<crate::LinkRules>>,
 }
@@ -272,7 +270,6 @@ impl Default for LogConfig {
             compaction_lag_ms_max: i64::MAX,
             producer_expiration_ms: 24 * 3600 * 1000,
             renamed_at: None,
-            shared_producer_ids_end: record::ProducerId(0),
             link: None,
         }
     }

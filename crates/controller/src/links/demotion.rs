@@ -6,8 +6,8 @@ use metadata::Topic;
 use metadata::links::{Selection, divergence_records, link_record, rebootstrap_record, topic_record};
 use metadata::schema_registry::{owner_record, released_record};
 use private_api::links::{
-    CopyLeaders, Divergence, GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase,
-    REVERSAL_EPOCH_GAP, SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState,
+    Divergence, GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, REVERSAL_EPOCH_GAP,
+    SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState,
 };
 use record::LeaderEpoch;
 
@@ -57,7 +57,6 @@ pub(super) fn demote(
             has_skipped_start: false,
             earlier_delete_retention: None,
             is_verified: false,
-            copy_leaders: CopyLeaders::Settled,
             unverified: earlier.as_ref().and_then(|linked| linked.unverified),
             past_drills: earlier.as_ref().map(|linked| linked.past_drills.clone()).unwrap_or_default(),
             lost_epochs: earlier.as_ref().map(|linked| linked.lost_epochs.clone()).unwrap_or_default(),

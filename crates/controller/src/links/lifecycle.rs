@@ -4,11 +4,12 @@ use metadata::links::{Selection, link_record, retention_start_record, shared_pro
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
-    COPIED_CONFIGS, CopyLeaders, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd,
-    SourceCluster, TopicRepair, TopicState, TruncationPurpose,
+    COPIED_CONFIGS, GroupState, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, RepairedEnd, SourceCluster,
+    TopicRepair, TopicState, TruncationPurpose,
 };
 use protocol::Uuid;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use record::ProducerId;
 
 use super::change_draft::{ChangeDraft, next_epoch};
 use super::guards::forget_topic;
@@ -41,9 +42,9 @@ pub(super) fn create(
     for (topic, linked) in draft.topics() {
         draft.records.push(topic_record(topic.id, Some(&LinkedTopic { link: String::new(), ..linked })));
     }
-    if draft.image().operations.shared_producer_ids_end().is_none() {
-        draft.records.push(shared_producer_ids_record(draft.state.image.next_producer_id));
-    }
+
+    // The source's producers may have the ids of this cluster's, and of those from its earlier sources.
+    raise_shared_producer_ids_end(draft, draft.state.image.next_producer_id);
     begin_mirroring(draft, Link { settings: settings.clone(), ..Link::default() }, source)
 }
 
@@ -67,6 +68,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     let local_producer_ids_end = draft.state.image.next_producer_id.value();
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
+    raise_shared_producer_ids_end(draft, ProducerId(source.shared_producer_ids_end.min(start)));
     draft.forget_deleted_promoted(|_| true);
     draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {
@@ -79,6 +81,23 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
         ..link
     });
     Ok(())
+}
+
+/// Takes over the source's end of the shared producer ids. New local producers must get ids beyond that.
+pub(super) fn follow_producer_ids(draft: &mut ChangeDraft<'_>, end: i64, ceiling: i64) -> Result<(), String> {
+    if end > draft.state.image.next_producer_id.value() {
+        let start = producer_ids::start_beyond(draft.state, ceiling.max(end));
+        let start = start.ok_or("The cluster has no producer ids left.")?;
+        draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
+    }
+    raise_shared_producer_ids_end(draft, ProducerId(end));
+    Ok(())
+}
+
+fn raise_shared_producer_ids_end(draft: &mut ChangeDraft<'_>, end: ProducerId) {
+    if end > draft.image().operations.shared_producer_ids_end() {
+        draft.records.push(shared_producer_ids_record(end));
+    }
 }
 
 pub(super) fn check_settings(draft: &ChangeDraft<'_>, settings: &LinkSettings) -> Result<(), String> {
@@ -240,10 +259,6 @@ pub(super) fn mirror_again(
         is_limited: repair.is_limited,
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !repair.copies_again,
         is_verified: false,
-        copy_leaders: match linked.copy_leaders {
-            kept @ (CopyLeaders::Epochs(_) | CopyLeaders::Changed) if !repair.copies_again => kept,
-            _ => CopyLeaders::Unknown,
-        },
         unverified: linked.unverified.filter(|_| !repair.copies_again),
         promotion: None,
         ..linked

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
-    Acl, COPIED_CONFIGS, CopyLeaders, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic,
-    PARTITIONS_MAX, Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion, VerificationCause,
+    Acl, COPIED_CONFIGS, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX,
+    Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion, VerificationCause,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -17,7 +17,7 @@ use protocol::incremental_alter_configs_request::{
 use record::{LeaderEpoch, TopicId};
 
 use super::change_draft::{ChangeDraft, highest_epoch};
-use super::{promotion, verification};
+use super::{lifecycle, promotion, verification};
 use crate::configs::{self, RequestOrigin};
 use crate::mutation_quota::MutationQuota;
 use crate::{acls, topics};
@@ -78,7 +78,6 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 has_skipped_start: false,
                 earlier_delete_retention: None,
                 is_verified: false,
-                copy_leaders: CopyLeaders::Unknown,
                 unverified: None,
                 past_drills: Vec::new(),
                 lost_epochs: Vec::new(),
@@ -101,16 +100,11 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             draft.raise_schema_id_floor(*id);
             Ok(())
         }
+        LinkUpdate::RaiseSharedProducerIdsEnd { end, ceiling } => lifecycle::follow_producer_ids(draft, *end, *ceiling),
         LinkUpdate::NoteCaughtUp(topic) => {
             let (topic, linked) = fetched_topic(draft, topic)?;
             let since_ms = draft.state.wall_ms;
             draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, since_ms, ..linked });
-            Ok(())
-        }
-        LinkUpdate::NoteCopyLeaders(topic, copy_leaders) => {
-            let (topic, linked) = draft.topic(topic)?;
-            let noted = LinkedTopic { copy_leaders: *copy_leaders, ..linked };
-            draft.records.push(metadata::links::topic_record(topic.id, Some(&noted)));
             Ok(())
         }
         LinkUpdate::NoteUnverified(topic) => verification::note_unverified(draft, topic, VerificationCause::Tombstones),

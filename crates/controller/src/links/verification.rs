@@ -2,7 +2,7 @@
 //! changes a topic's state, so its version stays.
 use metadata::links::{given_up_record, topic_record};
 use private_api::admin_messages::{Preview, Response};
-use private_api::links::{CopyLeaders, LinkedTopic, TopicVersion, Unverified, VerificationCause, VerifiedTopic};
+use private_api::links::{LinkedTopic, TopicVersion, Unverified, VerificationCause, VerifiedTopic};
 
 use super::change_draft::ChangeDraft;
 use crate::admin_refusals::refused;
@@ -31,7 +31,7 @@ pub(super) fn note_verified(draft: &mut ChangeDraft<'_>, topics: &[VerifiedTopic
             return Err(format!("The mirror {name} has fallen behind during its verification. Run the command again."));
         }
 
-        let linked = LinkedTopic { is_verified: true, copy_leaders: CopyLeaders::Settled, unverified: None, ..linked };
+        let linked = LinkedTopic { is_verified: true, unverified: None, ..linked };
         draft.records.push(topic_record(topic.id, Some(&linked)));
         draft.image().operations.forget_given_up_offsets(topic.id).into_iter().for_each(|it| draft.records.push(it));
     }

@@ -9,7 +9,7 @@ use env::Instant;
 use env::collections::Collect;
 use metadata::Image;
 use private_api::links::{
-    CopyLeaders, LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape, TopicState,
+    LinkUpdate, LinkedTopic, SourceReading, SourceRole, SourceTopic, StopReason, TopicShape, TopicState,
     TruncationPurpose,
 };
 use protocol::ErrorCode;
@@ -73,12 +73,13 @@ impl SourceSync {
         self.find_deleted_topics(coordinator, reading).await?;
         self.find_hidden_topics(coordinator, reading).await;
         self.follow_topics(coordinator, reading, is_due, &continuity).await?;
-        if !coordinator.link.is_atomic() {
-            follow_copy_leaders(coordinator, reading).await?;
-        }
         group_sync::follow(coordinator, reading, is_due, &mut self.unmirrored.groups).await?;
         if reading.schema_id_floor > coordinator.context().image().operations.schema_id_floor() {
             coordinator.update(vec![LinkUpdate::RaiseSchemaIdFloor(reading.schema_id_floor)]).await?;
+        }
+        if reading.shared_producer_ids_end > coordinator.context().image().operations.shared_producer_ids_end().0 {
+            let (end, ceiling) = (reading.shared_producer_ids_end, reading.producer_id_ceiling);
+            coordinator.update(vec![LinkUpdate::RaiseSharedProducerIdsEnd { end, ceiling }]).await?;
         }
         if is_due && continuity.allows_acls() {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
@@ -230,42 +231,6 @@ impl SourceSync {
         };
         context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
     }
-}
-
-/// A topic that is in the recovery point was copied before this reading. The point of a promotion waits for these updates.
-async fn follow_copy_leaders(coordinator: &Coordinator, reading: &SourceReading) -> Result<(), String> {
-    let (earlier, stored) = {
-        let state = coordinator.state.lock();
-        (state.latest.clone(), state.stored.clone().unwrap_or_default())
-    };
-    let epochs_in = |reading: &SourceReading, name: &String| -> Option<i64> {
-        reading.topics.get(name)?.partitions.iter().map(|it| it.map(|it| i64::from(it.leader_epoch))).sum()
-    };
-    let next_of = |name: &String, linked: &LinkedTopic| match (linked.copy_leaders, epochs_in(reading, name)?) {
-        (CopyLeaders::Unknown, now) => {
-            Some(CopyLeaders::Epochs(earlier.as_ref().and_then(|it| epochs_in(&it.reading, name)).unwrap_or(now)))
-        }
-        (CopyLeaders::Epochs(first), now) if first != now => Some(CopyLeaders::Changed),
-        (CopyLeaders::Epochs(_), _) => stored.topic(name, linked).map(|_| CopyLeaders::Settled),
-        (CopyLeaders::Changed | CopyLeaders::Settled, _) => None,
-    };
-
-    let (context, image) = (coordinator.context(), coordinator.context().image());
-    let mut changes = Vec::new();
-    for (name, (topic, linked)) in coordinator.topics(&image).iter().filter(|(name, _)| image.is_compacted_mirror(name))
-    {
-        changes.extend(next_of(name, linked).map(|next| (topic.id, version_of(name, linked), next)));
-    }
-
-    // A topic whose state has just changed refuses its update, and gets it again after the next reading.
-    let updates = changes.iter().map(|(_, topic, next)| LinkUpdate::NoteCopyLeaders(topic.clone(), *next));
-    context.update(coordinator.name(), coordinator.link.version, updates.collect()).await?;
-    let has_all = |image: &Image| {
-        changes.iter().all(|(id, topic, next)| {
-            image.operations.linked_topic(*id).is_none_or(|it| it.copy_leaders == *next || it.version != topic.version)
-        })
-    };
-    context.until(has_all, METADATA_WAIT).await.then_some(()).ok_or_else(lagging_metadata)
 }
 
 /// Adds the source's configs to the updates that end a repair or a reversal, so that the new copy is not compacted or

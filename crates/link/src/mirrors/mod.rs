@@ -142,16 +142,24 @@ impl Mirrors {
         for rules in rules {
             let mut replicas = self.context().broker.replicas.partitions(&rules.name);
             replicas.retain(|replica| replica.topic_id() == rules.id);
-            let known = known.get(&rules.name).filter(|known| known.rules == *rules);
+            let known = known.get(&rules.name);
 
             let mut led = BTreeMap::new();
             for replica in &replicas {
                 let Some(epoch) = replica.led_epoch() else { continue };
                 replica.end_mirrored_transactions();
-                let kept = known.and_then(|known| known.led.get(&replica.name().partition));
-                let kept = kept.filter(|kept| kept.epoch == epoch && Arc::ptr_eq(&kept.replica, replica)).cloned();
+                let earlier = known.and_then(|known| known.led.get(&replica.name().partition));
+                let earlier = earlier.filter(|it| it.epoch == epoch && Arc::ptr_eq(&it.replica, replica));
+                let kept = earlier.filter(|it| it.rules == *rules).cloned();
                 has_changed |= kept.is_none();
-                let new = || Arc::new(Mirror::new(replica.clone(), epoch, rules.clone(), self.context().wall_ms()));
+
+                let new = || {
+                    let mirror = Mirror::new(replica.clone(), epoch, rules.clone(), self.context().wall_ms());
+                    if let Some(earlier) = earlier.filter(|it| it.rules.linked.version == rules.linked.version) {
+                        mirror.note_caught_up(earlier.progress.lock().caught_up_ms);
+                    }
+                    Arc::new(mirror)
+                };
                 led.insert(replica.name().partition, kept.unwrap_or_else(new));
             }
             topics.insert(rules.name.clone(), LocalTopic { rules: rules.clone(), replicas, led });

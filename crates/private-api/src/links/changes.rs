@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CopyLeaders, GroupState, LinkSettings, SourceCluster, StopReason, Truncation, Unverified};
+use super::{GroupState, LinkSettings, SourceCluster, StopReason, Truncation, Unverified};
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -124,8 +124,12 @@ pub enum LinkUpdate {
     NoteTopicsListed,
     /// The source's registry has skipped the schema ids up to this one.
     RaiseSchemaIdFloor(i32),
+    /// The source has created a link of its own. Its producer ids lie below `ceiling`, and are shared below `end`.
+    RaiseSharedProducerIdsEnd {
+        end: i64,
+        ceiling: i64,
+    },
     NoteCaughtUp(TopicVersion),
-    NoteCopyLeaders(TopicVersion, CopyLeaders),
     /// A partition waits before offsets from which the source may have removed tombstones.
     NoteUnverified(TopicVersion),
     /// The source's leader epoch of the last batch in some partitions of a mirror.

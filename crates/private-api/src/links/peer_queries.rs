@@ -30,6 +30,7 @@ impl Query for TakeRecoveryPoint {
 pub struct SourceReading {
     pub cluster_id: String,
     pub producer_id_ceiling: i64,
+    pub shared_producer_ids_end: i64,
     pub schema_id_floor: i32,
     /// The source's own link of the caller's name.
     pub link: Option<Link>,

@@ -79,6 +79,8 @@ pub struct SourceCluster {
     pub is_atomic: bool,
     /// Its producer ids lie below this one for now. It is 0 if the source does not tell.
     pub producer_id_ceiling: i64,
+    /// Two of its producers may have the same id below this one, because of its own links.
+    pub shared_producer_ids_end: i64,
     /// Its registry has skipped the schema ids up to this one, which its topic of schemas does not show.
     pub schema_id_floor: i32,
     /// Whether it is Kafka before 3.1, which may remove a tombstone or an abort marker right after its records (KIP-534).
@@ -151,8 +153,6 @@ pub struct LinkedTopic {
     /// Whether `verify --deep` has found no difference since the copy.
     #[serde(default)]
     pub is_verified: bool,
-    #[serde(default)]
-    pub copy_leaders: CopyLeaders,
     /// It stays through all changes of sides, until a verification or a new copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unverified: Option<Unverified>,
@@ -178,20 +178,6 @@ pub enum TopicState {
     Drill,
     Promoted,
     Demoted,
-}
-
-/// Whether the source's leaders have changed during the copy of a compacted topic. Each of Kafka's replicas compacts by
-/// itself, so a new leader may lack the tombstones of values that the last one has sent.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum CopyLeaders {
-    Unknown,
-    /// The sum of their leader epochs when the copy began.
-    Epochs(i64),
-    Changed,
-    /// The copy has ended with the same leaders, or has been verified.
-    #[default]
-    Settled,
 }
 
 /// Says that a mirror may differ from its source. Only a verification that begins after a later recovery point counts.
@@ -349,8 +335,7 @@ impl Link {
 impl LinkedTopic {
     /// Whether the first copy may have missed tombstones, if the topic is compacted.
     pub fn has_unsafe_copy(&self, link: &Link) -> bool {
-        let is_old_source = link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons);
-        is_old_source && !self.is_verified || self.copy_leaders == CopyLeaders::Changed
+        !self.is_verified && link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons)
     }
 
     /// Sends the clients of these leader epochs back, for so long.

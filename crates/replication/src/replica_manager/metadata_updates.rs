@@ -58,10 +58,7 @@ impl Replicas {
         let earlier = TopicConfigs::new(&before, self.node_id, &earlier_defaults);
         // Configs come first, so that a replica that this update creates is configured only once.
         let has_hold_changed = !Arc::ptr_eq(&earlier_defaults, &defaults);
-        let mut reconfigured = self.reconfigured_topics(update, earlier, &mut configs, has_hold_changed);
-        if image.operations.shared_producer_ids_end() != before.operations.shared_producer_ids_end() {
-            reconfigured.extend(self.topics());
-        }
+        let reconfigured = self.reconfigured_topics(update, earlier, &mut configs, has_hold_changed);
         for name in reconfigured {
             self.configure_topic(update, &name, configs.of(&name));
         }
@@ -396,7 +393,6 @@ impl Replicas {
         let image = self.image();
         let mut config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
         config.renamed_at = image.operations.renamed_at((topic.id, name.partition));
-        config.shared_producer_ids_end = image.operations.shared_producer_ids_end().unwrap_or(record::ProducerId(0));
         config.link = image.operations.linked_topic(topic.id).map(|linked| {
             let past = image.operations.past_link_truncations((topic.id, name.partition));
             Box::new(link_rules(&linked, name.partition, &past))

@@ -313,10 +313,6 @@ fn check_producer(
     }
     match state.producers.check_client(producer, offset, state.verifications.of(producer.id), sequences_start)? {
         ProducerCheck::Append => Ok(None),
-        ProducerCheck::Duplicate(original) if state.is_of_other_producer(producer.id, batch, original.timestamp) => {
-            let (id, sequence, last) = (producer.id, producer.first_sequence, original.last_sequence);
-            Err(ProducerError::OutOfOrder { id, offset, sequence, last }.into())
-        }
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
             last_offset: original.last_offset,

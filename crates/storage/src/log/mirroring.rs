@@ -279,13 +279,6 @@ impl LogState {
         is_promoted && self.producers.duplicate_of(producer, Offset::ZERO).is_some_and(|it| is_retry_of(it.timestamp))
     }
 
-    /// Whether a batch with the sequence numbers of one with this timestamp is another producer's, and no retry. The
-    /// timestamps of the broker tell nothing.
-    pub(super) fn is_of_other_producer(&self, id: ProducerId, batch: &Validated, original: Timestamp) -> bool {
-        let has_own_timestamps = batch.log_append_time.is_none() && !original.is_none();
-        id < self.config().shared_producer_ids_end && has_own_timestamps && batch.max_timestamp != original
-    }
-
     /// Whether the producer's state may be that of another producer with the same id, at the source.
     pub(super) fn may_share_id(&self, id: ProducerId) -> bool {
         self.link_rules().promotion.is_some_and(|it| id < it.shared_ids_end)

@@ -22,6 +22,7 @@ use super::groups::check_is_broker;
 use super::refusal::Refusal;
 
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUIRED_NOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn confirm_records(call: &Call, query: ConfirmRecords) -> Result<Result<Confirmed, String>, Refusal> {
     check_is_broker(call)?;
@@ -60,7 +61,7 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
     }
 
     if gives_up && !call.broker.image().operations.has_given_up_offsets(topic_id) {
-        note_give_up(call, topic_id).await;
+        note_give_up(call, topic_id).await?;
     }
 
     // The command renews its consent twice a second, which is no further change.
@@ -77,15 +78,29 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
     Ok(ranges)
 }
 
-/// A repair must also work while the quorum is down or runs an earlier release, so a failure does not stop it.
-async fn note_give_up(call: &Call, topic_id: TopicId) {
+/// A standby may have the records, which matters once a reversal makes the topic its mirror. Without links, a repair must
+/// also work while the quorum is down or runs an earlier release.
+async fn note_give_up(call: &Call, topic_id: TopicId) -> Result<(), Refusal> {
+    let is_required = call.broker.links().is_some_and(|links| links.is_configured());
+    let timeout = if is_required { REQUIRED_NOTE_TIMEOUT } else { NOTE_TIMEOUT };
+
     let (clock, operation) = (&*call.broker.env.clock, Operation::NoteGiveUp { topic_id: topic_id.to_string() });
     let noted = Box::pin(call.broker.controller_channel.run(Purpose::Links, operation));
+    let reason = match before(clock, clock.now() + timeout, noted).await {
+        Some(Ok((_, Some(Response::Accepted(_))))) => return Ok(()),
+        Some(Ok((_, Some(Response::Refused { reasons, .. })))) => reasons.join(" "),
+        _ => "No active controller of this release has responded.".to_owned(),
+    };
 
-    let outcome = before(clock, clock.now() + NOTE_TIMEOUT, noted).await;
-    if !matches!(outcome, Some(Ok((_, Some(Response::Accepted(_)))))) {
-        tracing::warn!(%topic_id, "the metadata does not record this give-up; after a link's reversal run `ottla link verify --deep`");
+    if is_required {
+        let text = format!(
+            "this broker has ottla.link.config.dir, so the quorum must first store that offsets are given up. {reason} Run \
+             the command again when that is over"
+        );
+        return Err(Refusal::new(ErrorCode::PolicyViolation, text));
     }
+    tracing::warn!(%topic_id, "the metadata does not record this give-up; after a link's reversal run `ottla link verify --deep`");
+    Ok(())
 }
 
 async fn give_up_remote(call: &Call, tiering: &Tiering, query: &RepairTopic) -> Result<(), Refusal> {

@@ -95,8 +95,8 @@ impl Cursor {
             let follows_gap = batch.base_offset() > expected;
             if self.end > Offset::ZERO && (follows_gap || mark_of(&batch).is_compacted()) {
                 self.check_compacted(follows_gap, now_ms)?;
-            } else if self.is_last_batch_compacted {
-                self.require_unverified_mark(now_ms)?;
+            } else if self.is_last_batch_compacted && self.was_away() {
+                self.require_unverified_mark()?;
             }
 
             size_bytes += batch.size_bytes();

@@ -1,7 +1,7 @@
 //! Decides whether a mirror may pass offsets that its source has compacted, where it may miss a tombstone or an abort marker.
 //!
-//! It stops if it was behind for longer than the source keeps those. If it cannot know that, it goes on once the metadata says
-//! that the topic needs a verification.
+//! It stops if it was behind for longer than the source keeps those. Otherwise it goes on once the metadata says that the topic
+//! needs a verification, since `delete.retention.ms` may have been lower between two readings of the source's configs.
 use bytes::Bytes;
 use private_api::links::TopicState;
 use record::{BatchView, Batches, Offset};
@@ -12,7 +12,7 @@ use crate::mirrors::mirror::SourceCompaction;
 /// A mirror does not stop for being this far behind a compacted source, or a topic with a tiny `delete.retention.ms` could
 /// never be copied.
 pub(crate) const COMPACTED_LAG_MS_MIN: i64 = 60_000;
-/// The link reads the source's configs about this often, so a longer absence may hide a change that was undone again.
+/// No source is restored from a snapshot of its disks within this time.
 pub(in crate::mirrors) const ABSENCE_MS_MAX: i64 = 10_000;
 
 impl Cursor {
@@ -36,7 +36,7 @@ impl Cursor {
         if lag_ms > COMPACTED_LAG_MS_MIN && self.source_compaction(now_ms).is_none() {
             return Err(FetchError::ConfigsUnknown);
         }
-        self.require_unverified_mark(now_ms)
+        self.require_unverified_mark()
     }
 
     fn was_behind_for_too_long(&self, now_ms: i64) -> bool {
@@ -56,24 +56,18 @@ impl Cursor {
         self.mirror.progress.lock().source_compaction.filter(|it| now_ms - it.told_ms < COMPACTED_LAG_MS_MIN)
     }
 
-    /// Fails if compaction may have hidden a difference, unless the topic was marked since the mirror had last caught up.
-    pub(super) fn require_unverified_mark(&self, now_ms: i64) -> Result<(), FetchError> {
-        let rules = &self.mirror.rules;
-        let (caught_up_ms, resumed_ms) = {
-            let progress = self.mirror.progress.lock();
-            (progress.caught_up_ms, progress.resumed_ms)
-        };
+    /// Whether the source may have gone back to a snapshot of its disks, unseen by the link.
+    pub(super) fn was_away(&self) -> bool {
+        let progress = self.mirror.progress.lock();
+        progress.resumed_ms - progress.caught_up_ms > ABSENCE_MS_MAX
+    }
 
-        let earlier = rules.linked.earlier_delete_retention;
-        let is_late = now_ms - caught_up_ms > rules.delete_retention_ms
-            || earlier.is_some_and(|earlier| earlier.until_ms - caught_up_ms > earlier.value_ms);
-        let was_away = resumed_ms - caught_up_ms > ABSENCE_MS_MAX;
-        if !(was_away || is_late && rules.is_compacted) {
-            return Ok(());
-        }
-
+    /// Fails unless the topic was marked since the mirror had last caught up.
+    pub(super) fn require_unverified_mark(&self) -> Result<(), FetchError> {
         self.require_recovery_point()?;
-        if rules.linked.unverified.is_some_and(|unverified| unverified.noted_ms >= caught_up_ms) {
+
+        let caught_up_ms = self.mirror.progress.lock().caught_up_ms;
+        if self.mirror.rules.linked.unverified.is_some_and(|unverified| unverified.noted_ms >= caught_up_ms) {
             return Ok(());
         }
         self.mirror.progress.lock().awaits_unverified_mark = true;

@@ -174,7 +174,7 @@ impl Cursor {
         // The recovery point may pass the gap, after which the mirror counts as caught up.
         let passed_end = self.end.max(self.mirror.progress.lock().point_offset);
         if is_empty && self.end > Offset::ZERO && self.source_end > Some(passed_end) {
-            self.require_unverified_mark(context.wall_ms())?;
+            self.require_unverified_mark()?;
         }
 
         self.empty_since = (!is_empty).then_some(now);

@@ -21,6 +21,11 @@ pub async fn compact(cluster: &Cluster, offset: i64) {
     cluster.until("the topic is compacted", is_compacted).await;
 }
 
+/// Eight batches that take several fetches.
+pub fn large_records() -> String {
+    (0..8).map(|key| format!("{key}={}", "x".repeat(600_000))).collect::<Vec<_>>().join(" ")
+}
+
 async fn restart(cluster: &Cluster) {
     cluster.stop(1).await;
     cluster.start([1]).await;
@@ -225,15 +230,15 @@ fn a_compacted_topic_of_a_source_without_delete_horizons_is_promoted_only_after_
 }
 
 #[test]
-fn a_first_copy_that_has_had_two_leaders_at_kafka_needs_a_deep_verification() {
-    with_sites(1, &[], async |old, new| {
+fn a_first_copy_that_a_new_leader_at_kafka_has_compacted_needs_a_deep_verification() {
+    with_sites(1, &CLEANER, async |old, new| {
         create_prices(&old).await;
         old.write("prices", 0, &["b=1"; 20].join(" ")).await;
         link_to_kafka(&new, false, Some(20)).await;
         new.sleep(10).await;
         restart(&old).await;
+        compact(&old, 19).await;
 
-        // A change of the link begins a new coordinator, which has not seen the earlier leader.
         new.ok("link alter dr --no-rate").await;
         new.catch_up().await;
 
@@ -259,5 +264,24 @@ fn a_new_copy_lowers_a_group_only_to_the_last_batch_that_compaction_has_left_equ
         standby.ok("link resume dr").await;
         standby.catch_up().await;
         assert_eq!(standby.offsets("local").await, serde_json::json!([3]));
+    });
+}
+
+#[test]
+fn a_copy_that_begins_late_passes_the_gaps_of_its_source() {
+    with_sites(1, &CLEANER, async |source, standby| {
+        create_prices(&source).await;
+        source.ok("config set topic prices delete.retention.ms=61000 --yes").await;
+        source.write("prices", 0, &format!("{} b=1 b=2", large_records())).await;
+        compact(&source, 9).await;
+        standby.create_link().await;
+
+        standby.ok("link alter dr --rate 1MiB").await;
+        standby.ok("link pause dr").await;
+        expect_set_aside();
+        standby.ok("link repair dr prices --copy-again").await;
+        standby.sleep(120).await;
+        standby.ok("link resume dr").await;
+        assert_mirrored(&source, &standby, "prices").await;
     });
 }

@@ -4,6 +4,7 @@ mod compacted_sources;
 mod lost_tails;
 mod migration;
 mod other_features;
+mod shared_producer_ids;
 mod sites;
 mod stale_replicas;
 mod standby;

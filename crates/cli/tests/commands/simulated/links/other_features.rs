@@ -1,6 +1,7 @@
 //! Tests what links mean for other features: tables, transactions, the schema registry, health and misrouted clients.
 use std::time::Duration;
 
+use protocol::ErrorCode;
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::api_versions_request::ApiVersionsRequest;
@@ -8,12 +9,9 @@ use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
-use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use protocol::{ErrorCode, Records};
-use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use serde_json::json;
 
 use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites, with_tiered_sites};
@@ -324,75 +322,6 @@ fn a_repair_does_not_wait_for_the_transactions_of_applications_that_have_moved()
         assert_mirrored(&old, &new, "other").await;
         assert_eq!((commit(&transaction).await, new.offsets("readers").await), (0, json!([2])));
     });
-}
-
-/// Sends one record with the first sequence number of the producer 0.
-async fn produce_first_batch(cluster: &Cluster, topic: &str, value: &str, timestamp_ms: i64) -> i16 {
-    let mut batch = BatchBuilder::default();
-    (batch.producer_id, batch.producer_epoch, batch.base_sequence) = (ProducerId(0), ProducerEpoch(0), Sequence(0));
-    batch.append(Timestamp(timestamp_ms), None, Some(value.as_bytes()));
-
-    let records = Some(Records::InMemory(batch.build().into()));
-    let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
-    let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data, ..Default::default() };
-    let connection = cluster.session().client().any().await.unwrap();
-    connection.call_within(&request, 3..=9, TIMEOUT).await.unwrap().responses[0].partition_responses[0].error_code
-}
-
-#[test]
-fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_the_same_id() {
-    with_sites(1, &[], async |old, new| {
-        old.ok("topic create orders -p 1").await;
-        new.ok("topic create logs -p 1").await;
-        new.begin_transaction("logs", "a").await.commit_transaction().await.unwrap();
-        new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
-        new.create_link().await;
-        new.ok("link promote dr").await;
-        new.ok("link delete dr").await;
-
-        // The broker has dropped its block of ids from before the link.
-        let connection = new.session().client().any().await.unwrap();
-        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
-        assert!(connection.call_within(&request, 0..=4, TIMEOUT).await.unwrap().producer_id > 1 << 48);
-
-        let now_ms = new.env.clock.wall_ms();
-        for topic in ["orders", "audit"] {
-            for _ in 0..2 {
-                assert_eq!(produce_first_batch(&new, topic, "local", now_ms).await, 0);
-            }
-            for timestamp_ms in [now_ms, now_ms + 1] {
-                let refusal = produce_first_batch(&new, topic, "moved", timestamp_ms).await;
-                assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
-            }
-            assert_eq!(new.records(topic).await, "0@0:local");
-
-            // A retry is still a duplicate when its original is gone.
-            new.ok(&format!("topic trim {topic} --to 1 --yes")).await;
-            assert_eq!(produce_first_batch(&new, topic, "local", now_ms).await, 0);
-            assert_eq!(new.records(topic).await, "");
-        }
-    });
-}
-
-#[test]
-fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() {
-    for kind in ["CreateTime", "LogAppendTime"] {
-        with_sites(1, &[], async move |old, new| {
-            old.ok(&format!("topic create orders -p 1 --set message.timestamp.type={kind}")).await;
-            let now_ms = old.env.clock.wall_ms();
-            assert_eq!(produce_first_batch(&old, "orders", "a", now_ms).await, 0);
-            new.ok("topic create logs -p 1").await;
-            new.begin_transaction("logs", "a").await.commit_transaction().await.unwrap();
-
-            new.create_link().await;
-            new.ok("link promote dr").await;
-            assert_eq!(produce_first_batch(&new, "orders", "a", now_ms).await, 0);
-            let refusal = produce_first_batch(&new, "orders", "of a local producer", now_ms).await;
-            assert_eq!(refusal, ErrorCode::OutOfOrderSequenceNumber.code());
-            assert_eq!(new.records("orders").await, "0@0:a");
-        });
-    }
 }
 
 #[test]

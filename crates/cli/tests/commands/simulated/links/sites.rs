@@ -40,7 +40,7 @@ pub fn with_tiered_sites(test: impl AsyncFnOnce(Cluster, Cluster, SimulatedStore
     });
 }
 
-async fn write_link_files(east: &Cluster, west: &Cluster) {
+pub async fn write_link_files(east: &Cluster, west: &Cluster) {
     east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
     west.write_link_file("dr", &format!("bootstrap.servers={}", east.address())).await;
 }
@@ -51,8 +51,20 @@ pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &
     cluster
 }
 
+/// Starts a cluster whose only broker is node 1, and whose only controller is node 2.
+pub async fn start_site_with_controller(world: &World, name: &'static str) -> Cluster {
+    let mut nodes = sim_cluster::Cluster::named(world, name, 2, 1);
+    nodes.first_separate_controller = Some(2);
+    let cluster = configure(nodes, 1, &[]);
+    cluster.start(1..=2).await;
+    cluster
+}
+
 fn site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
-    let mut nodes = sim_cluster::Cluster::named(world, name, brokers, brokers);
+    configure(sim_cluster::Cluster::named(world, name, brokers, brokers), brokers, keys)
+}
+
+fn configure(mut nodes: sim_cluster::Cluster, brokers: i32, keys: &[&str]) -> Cluster {
     nodes.base_keys = vec![format!("ottla.link.config.dir={LINK_CONFIG_DIR}"), "ottla.balance.after.ms=-1".to_owned()];
     nodes.base_keys.push("ottla.registry.listener=0.0.0.0:8081".to_owned());
     for topic in ["offsets.topic", "transaction.state.log"] {

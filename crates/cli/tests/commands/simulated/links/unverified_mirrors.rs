@@ -1,9 +1,11 @@
 //! Tests that a mirror which may differ from its source shows in health, and is promoted only after `verify --deep`.
 use serde_json::json;
 
-use super::compacted_sources::{CLEANER, compact, create_prices, link_to_kafka, lose_record};
-use super::sites::{assert_mirrored, disconnect, expect_set_aside, with_sites};
-use crate::simulated::cluster::Cluster;
+use super::compacted_sources::{CLEANER, compact, create_prices, large_records, link_to_kafka, lose_record};
+use super::sites::{
+    assert_mirrored, disconnect, expect_set_aside, start_site, start_site_with_controller, with_sites, write_link_files,
+};
+use crate::simulated::cluster::{Cluster, simulate};
 use crate::simulated::repair::damage;
 
 const VERIFY: &str = "ottla link verify dr --deep";
@@ -19,9 +21,8 @@ async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &
 
     expect_set_aside();
     standby.ok(&format!("link repair dr {topic} --copy-again")).await;
-    standby.catch_up().await;
-    assert_eq!(standby.json("link status dr").await["problems"], json!([]));
     assert_mirrored(source, standby, topic).await;
+    assert_eq!(standby.json("link status dr").await["problems"], json!([]));
 }
 
 /// Deletes the key `a`, and waits until its tombstone is gone.
@@ -34,6 +35,20 @@ async fn purge(source: &Cluster) {
         !source.records("prices").await.contains("0@1:")
     };
     source.until("the tombstone is gone", is_purged).await;
+}
+
+/// Like [`purge`] within three seconds, for which it lowers `delete.retention.ms`.
+async fn purge_quickly(source: &Cluster) {
+    source.ok("config set topic prices delete.retention.ms=1 --yes").await;
+    source.write("prices", 0, "a=").await;
+    for _ in 0..3 {
+        source.sleep(1).await;
+        source.write("prices", 0, "z=1").await;
+    }
+
+    source.ok("config set topic prices delete.retention.ms=86400000 --yes").await;
+    let keys = source.expect("consume prices --offset start --exit --format %k", 0, "").await.out;
+    assert!(!keys.contains('a'), "{keys}");
 }
 
 #[test]
@@ -62,6 +77,41 @@ fn a_short_pause_that_outlasts_a_tombstone_is_found() {
 
         standby.ok("link pause dr").await;
         purge(&source).await;
+        standby.ok("link resume dr").await;
+
+        assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
+    });
+}
+
+#[test]
+fn a_purge_between_two_readings_of_the_configs_is_found() {
+    with_sites(3, &["log.cleaner.backoff.ms=100"], async |source, standby| {
+        create_prices(&source).await;
+        source.ok("config set topic prices segment.ms=100 --yes").await;
+        standby.create_link().await;
+
+        standby.ok("link pause dr").await;
+        purge_quickly(&source).await;
+        standby.ok("link resume dr").await;
+
+        assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
+    });
+}
+
+#[test]
+fn a_purge_during_the_first_copy_is_found() {
+    with_sites(1, &["log.cleaner.backoff.ms=100"], async |source, standby| {
+        create_prices(&source).await;
+        source.ok("config set topic prices segment.ms=100 --yes").await;
+        source.write("prices", 0, &large_records()).await;
+
+        standby.ok("link create dr --rate 1MiB").await;
+        let has_begun = async || standby.json("link status dr").await["topics"][0]["name"] == "prices";
+        standby.until("the mirror exists", has_begun).await;
+        standby.ok("link pause dr").await;
+        assert_eq!(standby.topic_state("prices").await, "copying");
+        assert_eq!(standby.run("consume prices --offset start -n 1 --format %k").await.out, "a");
+        purge_quickly(&source).await;
         standby.ok("link resume dr").await;
 
         assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
@@ -135,6 +185,31 @@ fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal(
         east.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
 
+        assert_found_and_repaired(&west, &east, "orders", "given up here").await;
+    });
+}
+
+#[test]
+fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
+    simulate(async |world| {
+        let (east, west) = (start_site_with_controller(&world, "east").await, start_site(&world, "west", 1, &[]).await);
+        write_link_files(&east, &west).await;
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.fill("orders", "-p 1 -r 1", 128).await;
+        west.create_link().await;
+        damage(&east, 1, [3]);
+        east.expect("topic verify orders", 10, "").await;
+        east.sleep(15).await;
+
+        east.kill(2).await;
+        east.expect("topic repair orders --give-up --yes", 1, "the quorum must first store").await;
+        east.start([2]).await;
+        east.sleep(30).await;
+        east.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
+
+        west.catch_up().await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
         assert_found_and_repaired(&west, &east, "orders", "given up here").await;
     });
 }

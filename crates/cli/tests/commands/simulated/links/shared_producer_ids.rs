@@ -1,0 +1,154 @@
+//! Tests that a batch is not taken for the retry of another producer's, which has got the same id in another cluster.
+use std::time::Duration;
+
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use protocol::{ErrorCode, Records};
+use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
+
+use super::compacted_sources::{CLEANER, compact, create_prices};
+use super::sites::{start_site, with_sites};
+use crate::simulated::cluster::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const REFUSAL: i16 = ErrorCode::OutOfOrderSequenceNumber as i16;
+
+async fn take_producer_id(cluster: &Cluster) -> i64 {
+    let connection = cluster.session().client().any().await.unwrap();
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    connection.call_within(&request, 0..=4, TIMEOUT).await.unwrap().producer_id
+}
+
+/// Writes a batch as the producer 0, removes it, and returns the error of a batch with the same sequence number.
+async fn produce_again_after_trim(cluster: &Cluster) -> i16 {
+    let now_ms = cluster.env.clock.wall_ms();
+    assert_eq!(produce_first_batch(cluster, "orders", "a", now_ms).await, 0);
+    cluster.ok("topic trim orders --to 1 --yes").await;
+    produce_first_batch(cluster, "orders", "a", now_ms).await
+}
+
+/// Links a cluster to a third one, whose producers may have the ids of its first source's.
+async fn add_second_link(cluster: &Cluster) {
+    let north = start_site(&cluster.world, "north", 1, &[]).await;
+    cluster.write_link_file("second", &format!("bootstrap.servers={}", north.address())).await;
+    cluster.ok("link create second --topics north.* --groups north.*").await;
+    cluster.sleep(5).await;
+}
+
+async fn switch_over(from: &Cluster, to: &Cluster) {
+    to.catch_up().await;
+    to.ok(&format!("link switchover dr --source-bootstrap-server {}", from.address())).await;
+}
+
+/// Sends one record with the first sequence number of the producer 0.
+async fn produce_first_batch(cluster: &Cluster, topic: &str, value: &str, timestamp_ms: i64) -> i16 {
+    let mut batch = BatchBuilder::default();
+    (batch.producer_id, batch.producer_epoch, batch.base_sequence) = (ProducerId(0), ProducerEpoch(0), Sequence(0));
+    batch.append(Timestamp(timestamp_ms), Some(b"a"), Some(value.as_bytes()));
+
+    let records = Some(Records::InMemory(batch.build().into()));
+    let partition_data = vec![PartitionProduceData { records, ..Default::default() }];
+    let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data, ..Default::default() };
+    let connection = cluster.session().client().any().await.unwrap();
+    connection.call_within(&request, 3..=9, TIMEOUT).await.unwrap().responses[0].partition_responses[0].error_code
+}
+
+#[test]
+fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_the_same_id() {
+    with_sites(1, &[], async |old, new| {
+        old.ok("topic create orders -p 1").await;
+        take_producer_id(&new).await;
+        new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
+        new.create_link().await;
+        new.ok("link promote dr").await;
+        new.ok("link delete dr").await;
+
+        // The broker has dropped its block of ids from before the link.
+        assert!(take_producer_id(&new).await > 1 << 48);
+
+        let now_ms = new.env.clock.wall_ms();
+        for topic in ["orders", "audit"] {
+            for _ in 0..2 {
+                assert_eq!(produce_first_batch(&new, topic, "local", now_ms).await, 0);
+            }
+            for (value, timestamp_ms) in [("moved", now_ms), ("moved", now_ms + 1), ("local", now_ms + 1)] {
+                assert_eq!(produce_first_batch(&new, topic, value, timestamp_ms).await, REFUSAL);
+            }
+            assert_eq!(new.records(topic).await, "0@0:local");
+
+            // Nothing tells a retry from another batch when the original is gone.
+            new.ok(&format!("topic trim {topic} --to 1 --yes")).await;
+            assert_eq!(produce_first_batch(&new, topic, "moved", now_ms).await, REFUSAL);
+            assert_eq!(new.records(topic).await, "");
+        }
+    });
+}
+
+#[test]
+fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() {
+    for kind in ["CreateTime", "LogAppendTime"] {
+        with_sites(1, &[], async move |old, new| {
+            old.ok(&format!("topic create orders -p 1 --set message.timestamp.type={kind}")).await;
+            let now_ms = old.env.clock.wall_ms();
+            assert_eq!(produce_first_batch(&old, "orders", "a", now_ms).await, 0);
+            take_producer_id(&new).await;
+
+            new.create_link().await;
+            new.ok("link promote dr").await;
+            assert_eq!(produce_first_batch(&new, "orders", "a", now_ms).await, 0);
+            assert_eq!(produce_first_batch(&new, "orders", "of a local producer", now_ms).await, REFUSAL);
+            assert_eq!(new.records("orders").await, "0@0:a");
+        });
+    }
+}
+
+#[test]
+fn a_batch_is_not_taken_for_the_retry_of_one_that_compaction_has_removed() {
+    with_sites(1, &CLEANER, async |_, new| {
+        take_producer_id(&new).await;
+        new.create_link().await;
+        create_prices(&new).await;
+
+        let now_ms = new.env.clock.wall_ms();
+        assert_eq!(produce_first_batch(&new, "prices", "local", now_ms).await, 0);
+        new.write("prices", 0, "a=2").await;
+        compact(&new, 1).await;
+        assert_eq!(produce_first_batch(&new, "prices", "moved", now_ms).await, REFUSAL);
+    });
+}
+
+#[test]
+fn a_former_source_compares_only_the_ids_that_its_standby_had_used_before_the_link() {
+    for (has_used_ids, error) in [(false, 0), (true, REFUSAL)] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            assert_eq!(take_producer_id(&east).await, 0);
+            if has_used_ids {
+                take_producer_id(&west).await;
+            }
+
+            west.create_link().await;
+            switch_over(&east, &west).await;
+            switch_over(&west, &east).await;
+            assert_eq!(produce_again_after_trim(&east).await, error);
+        });
+    }
+}
+
+#[test]
+fn the_producers_of_two_sources_may_share_an_id_here_and_at_the_standby() {
+    for fails_back in [false, true] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            west.create_link().await;
+            switch_over(&east, &west).await;
+
+            add_second_link(&west).await;
+            if fails_back {
+                switch_over(&west, &east).await;
+            }
+            assert_eq!(produce_again_after_trim(if fails_back { &east } else { &west }).await, REFUSAL);
+        });
+    }
+}
