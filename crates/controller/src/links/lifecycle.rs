@@ -268,8 +268,11 @@ pub(super) fn mirror_again(
     }
 
     let until_ms = if repair.promotion.is_none() { draft.state.wall_ms + REPAIRED_EPOCHS_MS } else { 0 };
-    let end_at = |equal_end| RepairedEnd { equal_end, epoch: next_epoch(topic), until_ms };
-    let ends = repair.equal_ends.iter().map(|(index, equal_end)| (*index, end_at(*equal_end))).collect_map();
+    let end_of = |(&index, &equal_end): (&i32, &i64)| {
+        let earlier_lossy_epoch = topic.partitions.find(index).map_or(0, |partition| partition.lossy_epoch.0);
+        (index, RepairedEnd { equal_end, epoch: next_epoch(topic), earlier_lossy_epoch, until_ms })
+    };
+    let ends = repair.equal_ends.iter().map(end_of).collect_map();
     draft.image().operations.set_link_repaired_ends(topic.id, &ends).into_iter().for_each(|it| draft.records.push(it));
 
     // The command has compared what the partitions keep, and the source's epochs may be others from now on.

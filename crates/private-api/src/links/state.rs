@@ -279,6 +279,9 @@ pub struct RepairedEnd {
     pub equal_end: i64,
     /// The leader epoch of the truncation.
     pub epoch: i32,
+    /// The last leader epoch before that with which the partition may have lost records, as by an unclean election.
+    #[serde(default)]
+    pub earlier_lossy_epoch: i32,
     /// Until then, the consumers of earlier epochs are sent back. A reversal has its [`Divergence`] for that.
     pub until_ms: i64,
 }

@@ -43,10 +43,12 @@ impl NewCopy {
         };
 
         // The records are new ones if the link has found the clusters to differ where the log was cut. The offset 0 also
-        // stands for an unknown one. What a restore has lost of the table's records is not what the link has compared.
+        // stands for an unknown one. What a restore or an unclean election has lost of the table's records is not what the
+        // link has compared.
         let repaired = image.operations.link_repaired_end(id);
-        let is_cut_by_link =
-            repaired.is_some_and(|it| epoch.0 < it.epoch && it.equal_end > 0 && it.equal_end == kept_end.0);
+        let is_cut_by_link = repaired.is_some_and(|it| {
+            (it.earlier_lossy_epoch..it.epoch).contains(&epoch.0) && it.equal_end > 0 && it.equal_end == kept_end.0
+        });
         let is_cut_by_restore = is_before_restore(image, id, position)
             && image.restores().iter().any(|it| it.of(id) < position.next_offset);
         if is_cut_by_link && !is_cut_by_restore {

@@ -110,27 +110,53 @@ fn a_table_keeps_its_position_in_a_restored_source_whose_lost_offsets_have_only_
         east.restore_from_bucket().await;
         east.write_link_file("dr", &format!("bootstrap.servers={}", west.address())).await;
         east.sleep(30).await;
-        let (coordinator, end) = send_offset(&east, "readers").await;
-        let topic = AddPartitionsToTxnTopic { name: "orders".to_owned(), partitions: vec![0], ..Default::default() };
-        let add = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: end.transactional_id.clone(),
-            v3_and_below_producer_id: end.producer_id,
-            v3_and_below_producer_epoch: end.producer_epoch,
-            v3_and_below_topics: vec![topic],
-            ..Default::default()
-        };
-        coordinator.call_within(&add, 0..=3, TIMEOUT).await.unwrap();
-        assert_eq!(commit(&(coordinator, EndTxnRequest { committed: false, ..end })).await, 0);
-        assert_eq!((east.records("orders").await, flushed_rows(&east).await), ("0@0:a".to_owned(), 3));
-
-        expect_set_aside();
-        east.ok("link reverse dr").await;
-        east.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
-        east.ok("link repair dr orders").await;
-        west.write("orders", 0, "d").await;
-        east.catch_up().await;
-        assert_eq!(flushed_rows(&east).await, 4);
+        assert_table_survives_marker(&east, &west).await;
     });
+}
+
+#[test]
+fn a_table_keeps_its_position_in_a_former_source_with_only_a_marker_after_an_unclean_election() {
+    with_tiered_sites(async |east, west, _| {
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.ok("topic create orders -p 1 --set ottla.table=raw --set min.insync.replicas=1").await;
+        east.ok("partition move orders --to 2,3 --force").await;
+        east.write("orders", 0, "a").await;
+        east.stop(3).await;
+        east.write("orders", 0, "b,c").await;
+        assert_eq!(flushed_rows(&east).await, 3);
+        west.create_link().await;
+        west.ok("link failover dr").await;
+
+        swap_leader(&east, 2, 3).await;
+        expect_set_aside();
+        east.start([2]).await;
+        east.sleep(30).await;
+        assert_table_survives_marker(&east, &west).await;
+    });
+}
+
+/// Writes a marker to `east`, which has lost the last two of its table's three records, and makes it a mirror of `west`.
+async fn assert_table_survives_marker(east: &Cluster, west: &Cluster) {
+    let (coordinator, end) = send_offset(east, "readers").await;
+    let topic = AddPartitionsToTxnTopic { name: "orders".to_owned(), partitions: vec![0], ..Default::default() };
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: end.transactional_id.clone(),
+        v3_and_below_producer_id: end.producer_id,
+        v3_and_below_producer_epoch: end.producer_epoch,
+        v3_and_below_topics: vec![topic],
+        ..Default::default()
+    };
+    coordinator.call_within(&add, 0..=3, TIMEOUT).await.unwrap();
+    assert_eq!(commit(&(coordinator, EndTxnRequest { committed: false, ..end })).await, 0);
+    assert_eq!((east.records("orders").await, flushed_rows(east).await), ("0@0:a".to_owned(), 3));
+
+    expect_set_aside();
+    east.ok("link reverse dr").await;
+    east.until_finding("mirror-stopped", &["another batch than its source at offset 1"]).await;
+    east.ok("link repair dr orders").await;
+    west.write("orders", 0, "d").await;
+    east.catch_up().await;
+    assert_eq!(flushed_rows(east).await, 4);
 }
 
 #[test]
