@@ -14,8 +14,8 @@ pub trait LinkQueries: Send + Sync {
         caller: &'a dyn Visibility,
     ) -> BoxedFuture<'a, Result<Vec<u8>, QueryError>>;
 
-    /// Whether this broker has a directory for link files, so that a reversal can make its topics mirrors.
-    fn is_configured(&self) -> bool;
+    /// Whether this broker has the file of a link, whose other cluster may be a standby of this one.
+    fn has_link_file(&self) -> BoxedFuture<'_, bool>;
 
     fn notices(&self) -> Vec<Notice>;
 

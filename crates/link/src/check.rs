@@ -388,6 +388,7 @@ pub(crate) async fn describe_promoted_side(context: &Arc<Context>, name: &str) -
             promotion_epoch: topic.promotion.map_or(0, |promotion| promotion.epoch),
             is_failover: topic.promotion.is_some_and(|promotion| promotion.is_failover),
             needs_new_copy,
+            is_unverified: topic.is_unverified,
             mirrored_epochs: topic.mirrored_epochs.clone(),
             has_retention: config.cleanup.delete && (config.retention_ms.is_some() || config.retention_bytes.is_some()),
             promoted_ms,

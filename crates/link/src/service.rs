@@ -1,5 +1,6 @@
 //! The links of one broker. It starts and ends their tasks as the metadata changes, and routes their queries.
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use broker_services::Broker;
@@ -211,8 +212,17 @@ impl LinkQueries for Links {
         Box::pin(self.dispatch(request, caller))
     }
 
-    fn is_configured(&self) -> bool {
-        self.context.config.directory.is_some()
+    fn has_link_file(&self) -> BoxedFuture<'_, bool> {
+        let (env, directory) = (&self.context.broker.env, self.context.config.directory.clone());
+        let disk = env.disk.clone();
+        Box::pin(async move {
+            let Some(directory) = directory else { return false };
+            let list = move || {
+                let entries = disk.read_dir(&directory).unwrap_or_default();
+                entries.iter().any(|entry| Path::new(&entry.name).extension().is_some_and(|it| it == "properties"))
+            };
+            env::run_blocking(&*env.spawn, "link-config", list).await.unwrap_or(true)
+        })
     }
 
     fn notices(&self) -> Vec<Notice> {

@@ -7,12 +7,13 @@ use metadata::links::{Selection, divergence_records, link_record, rebootstrap_re
 use metadata::schema_registry::{owner_record, released_record};
 use private_api::links::{
     Divergence, GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, REVERSAL_EPOCH_GAP,
-    SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState,
+    SourceCluster, SourcePromotion, StopReason, TopicRepair, TopicState, VerificationCause,
 };
 use record::LeaderEpoch;
 
 use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, next_epoch};
 use super::lifecycle::{begin_mirroring, check_new, check_settings, mirror_again};
+use super::verification;
 
 const REBOOTSTRAP_MS: i64 = 300_000;
 
@@ -133,6 +134,10 @@ pub(super) fn reverse(
             return Err(format!("The topic {} is not demoted. Run the command again.", topic.name));
         }
         let promotion = repair.promotion.as_ref().ok_or("The reversal lacks the other cluster's promotion offsets.")?;
+        if promotion.is_unverified {
+            verification::mark(&mut linked, VerificationCause::UnverifiedSource, draft.state.wall_ms);
+            draft.warnings.push(format!("The other cluster has failed {} over before a verification.", topic.name));
+        }
         let topic = begin_reversal_epoch(draft, &topic, &mut linked, promotion);
         mirror_again(draft, &topic, linked, repair)?;
     }

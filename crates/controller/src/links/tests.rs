@@ -143,7 +143,11 @@ fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
         since_ms: 1,
         is_limited: true,
         skips_start: false,
-        promotion: Some(SourcePromotion { epoch: SOURCE_EPOCH, offsets: BTreeMap::from([(index, 5)]) }),
+        promotion: Some(SourcePromotion {
+            epoch: SOURCE_EPOCH,
+            is_unverified: false,
+            offsets: BTreeMap::from([(index, 5)]),
+        }),
     }
 }
 

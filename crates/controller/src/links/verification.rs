@@ -15,11 +15,15 @@ pub(super) fn note_unverified(
     wanted: &TopicVersion,
     cause: VerificationCause,
 ) -> Result<(), String> {
-    let (topic, linked) = draft.topic(wanted)?;
-    let cause = linked.unverified.map_or(cause, |earlier| earlier.cause.max(cause));
-    let unverified = Some(Unverified { cause, noted_ms: draft.state.wall_ms });
-    draft.records.push(topic_record(topic.id, Some(&LinkedTopic { unverified, ..linked })));
+    let (topic, mut linked) = draft.topic(wanted)?;
+    mark(&mut linked, cause, draft.state.wall_ms);
+    draft.records.push(topic_record(topic.id, Some(&linked)));
     Ok(())
+}
+
+pub(super) fn mark(linked: &mut LinkedTopic, cause: VerificationCause, noted_ms: i64) {
+    let cause = linked.unverified.map_or(cause, |earlier| earlier.cause.max(cause));
+    linked.unverified = Some(Unverified { cause, noted_ms });
 }
 
 /// A topic that was marked again during its verification stays unverified.

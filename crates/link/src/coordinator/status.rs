@@ -34,6 +34,7 @@ pub(crate) fn unmeasured_status(context: &Context, image: &Image, name: &str, li
         name: topic.name.to_string(),
         needs_verification: image.needs_verification(&link, topic, &linked),
         is_verifiable: false,
+        verification_ends: BTreeMap::new(),
         linked,
         partitions: topic.partitions.len(),
         lag_records: None,
@@ -82,12 +83,16 @@ impl Coordinator {
             let promotion_offsets =
                 reports.filter_map(|(index, ends)| Some((*index, ends.promotion_offset?))).collect_map();
             let lag_records = state.latest.as_ref().and_then(|latest| lag_of(latest, &state.reports, name, linked));
-            let is_stored = state.stored.as_ref().is_some_and(|stored| stored.topic(name, linked).is_some());
-            let is_in_point = is_stored && linked.state == TopicState::Mirror;
+            let in_point = state.stored.as_ref().and_then(|stored| stored.topic(name, linked));
+            let is_in_point = in_point.is_some() && linked.state == TopicState::Mirror;
 
             // A topic that appears later is a mirror from its first batch on, and only a point shows that it has all.
             let taken_ms = state.stored.as_ref().and_then(|stored| stored.taken_ms);
             topic.is_verifiable = is_in_point && taken_ms > linked.unverified.map(|it| it.noted_ms);
+            if let Some(in_point) = in_point.filter(|_| topic.needs_verification.is_some()) {
+                let ends = in_point.partitions.iter().map(|(index, it)| (*index, it.last_stable_offset));
+                topic.verification_ends = ends.collect_map();
+            }
             (topic.promotion_offsets, topic.lag_records, topic.is_in_point) =
                 (promotion_offsets, lag_records, is_in_point);
         }
@@ -153,7 +158,7 @@ impl Coordinator {
             Phase::Demoted => notices.push(idle(&format!(
                 "this cluster is demoted; run `ottla link reverse {name}`, or `ottla link demote {name} --undo`"
             ))),
-            Phase::Promoted => {}
+            Phase::Promoted => notices.extend(Code::LinkIncomplete.notices(self.unverified_failover(&state, &topics))),
             phase => {
                 let obstacle = state.obstacle.as_ref().filter(|_| self.context().now().since(self.started_at) >= grace);
                 let escape =
@@ -272,6 +277,23 @@ impl Coordinator {
             )
         });
         sentences.collect()
+    }
+
+    /// A reversal passes the need for a verification on to the other cluster.
+    fn unverified_failover(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
+        let is_reversed = |name: &String| {
+            let found = state.latest.as_ref().and_then(|latest| latest.reading.topics.get(name));
+            found.is_some_and(|it| it.role == SourceRole::Mirror)
+        };
+        let unverified = topics.iter().filter(|(name, (_, linked))| linked.unverified.is_some() && !is_reversed(name));
+        let (link, names) = (self.name(), some_of(unverified.map(|(name, _)| name)));
+
+        (!names.is_empty()).then(|| {
+            format!(
+                "{names} may have deleted keys or lack records, since the link {link} has failed over before a verification; \
+                 run `ottla link verify {link} --deep` once the source is back. This ends with the link's reversal or deletion"
+            )
+        })
     }
 
     /// Looks only at the source's topics that have this role.

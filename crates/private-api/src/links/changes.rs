@@ -98,6 +98,9 @@ pub struct TopicRepair {
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct SourcePromotion {
     pub epoch: i32,
+    /// See [`super::SourceTopic::is_unverified`].
+    #[serde(default)]
+    pub is_unverified: bool,
     /// The promotion offsets of the partitions that are truncated.
     pub offsets: BTreeMap<i32, i64>,
 }

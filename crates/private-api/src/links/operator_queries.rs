@@ -55,6 +55,9 @@ pub struct TopicStatus {
     /// Whether the mirror has passed all offsets that call for a verification, so that one counts.
     #[serde(default)]
     pub is_verifiable: bool,
+    /// The last stable offsets of the recovery point, which that verification must reach.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub verification_ends: BTreeMap<i32, i64>,
     /// Where the local records of each partition of a promoted topic begin, as far as their leaders have said.
     pub promotion_offsets: BTreeMap<i32, i64>,
 }
@@ -139,6 +142,9 @@ pub struct PromotedTopic {
     pub is_failover: bool,
     /// Whether this cluster's topic of that name may differ from the other's below the promotion offsets too.
     pub needs_new_copy: bool,
+    /// See [`super::SourceTopic::is_unverified`].
+    #[serde(default)]
+    pub is_unverified: bool,
     /// Whether retention deletes records of this cluster's topic.
     pub has_retention: bool,
     pub promoted_ms: i64,

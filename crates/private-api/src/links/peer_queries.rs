@@ -47,6 +47,9 @@ pub struct SourceTopic {
     /// When the source's own link has promoted the topic.
     pub promoted_ms: Option<i64>,
     pub promotion: Option<Promotion>,
+    /// Whether its mirror still needed a verification then.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_unverified: bool,
     /// The id of the topic that it has mirrored before that.
     pub mirrored_id: Option<String>,
     /// After a failover, that topic's leader epoch of the last mirrored batch in each partition, if it is compacted.

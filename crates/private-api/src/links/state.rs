@@ -193,6 +193,8 @@ pub struct Unverified {
 pub enum VerificationCause {
     /// The source may have removed tombstones or abort markers before the mirror had them.
     Tombstones,
+    /// The source was a mirror of this topic, and has failed over while it needed a verification.
+    UnverifiedSource,
     /// This cluster has given up offsets of the topic, whose records the source may have.
     GivenUpOffsets,
     Difference,
@@ -362,6 +364,7 @@ impl VerificationCause {
     pub fn predicate(self) -> &'static str {
         match self {
             Self::Tombstones => "may have missed tombstones",
+            Self::UnverifiedSource => "may differ from a source that has failed over before a verification",
             Self::GivenUpOffsets => "may lack records of the source at offsets that were given up here",
             Self::Difference => "differed from the source at the last verification",
         }

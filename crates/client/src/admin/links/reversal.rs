@@ -63,7 +63,11 @@ pub async fn plan(
     for topic in &topics {
         let other = promoted[topic.name.as_str()];
         let (mut truncations, mut skips_start) = (BTreeMap::new(), false);
-        let mut promotion = SourcePromotion { epoch: other.promotion_epoch, offsets: BTreeMap::new() };
+        let mut promotion = SourcePromotion {
+            epoch: other.promotion_epoch,
+            is_unverified: other.is_unverified,
+            offsets: BTreeMap::new(),
+        };
         for (partition, id) in topic.partitions.iter().zip(partitions_of(topic)) {
             let log = bounds[&id].start..bounds[&id].end;
             let has_same_end = |replica: &i32| log_ends.get(&(id.clone(), *replica)) == Some(&log.end);

@@ -149,6 +149,29 @@ async fn compare_all<'a>(
     (found, compacted)
 }
 
+/// Waits until both sides are stable up to `stable_end_min`, since a mirror's leader hears late of a recovery point.
+async fn read_both_offsets(
+    session: &Session,
+    reader: &mut MirrorReader<'_>,
+    stable_end_min: i64,
+) -> Result<(MirrorBatches, MirrorBatches), Error> {
+    let deadline = session.deadline();
+    loop {
+        // The mirror is read first, so that it cannot be ahead of what is read from the source.
+        let mirror = reader.read_offsets(Side::Mirror).await?;
+        let source = reader.read_offsets(Side::Source).await?;
+
+        // A point may have passed a gap at the end of the source, and a source may have lost records.
+        let wanted = stable_end_min.min(mirror.high_watermark).min(source.high_watermark);
+        if mirror.last_stable_offset.min(source.last_stable_offset) >= wanted {
+            return Ok((mirror, source));
+        }
+        if !session.backoff(deadline).await {
+            return Err(Error::new(format!("its last stable offset has not reached the recovery point at {wanted}")));
+        }
+    }
+}
+
 impl Verification {
     fn select_partitions<'a>(&mut self, link: &str, topic: &'a TopicStatus) -> Vec<Target<'a>> {
         let (name, state) = (&topic.name, &topic.linked.state);
@@ -187,10 +210,9 @@ impl Verification {
         target: &Target<'_>,
         is_deep: bool,
     ) -> Result<Option<Range<i64>>, Error> {
-        // The mirror is read first, so that it cannot be ahead of what is read from the source.
         let mut reader = MirrorReader::new(session, &target.topic.name, target.index);
-        let mirror = reader.read_offsets(Side::Mirror).await?;
-        let source = reader.read_offsets(Side::Source).await?;
+        let stable_end_min = target.topic.verification_ends.get(&target.index).copied().filter(|_| is_deep);
+        let (mirror, source) = read_both_offsets(session, &mut reader, stable_end_min.unwrap_or(0)).await?;
         self.partitions += 1;
 
         let name = target.name();
@@ -282,8 +304,9 @@ impl Verification {
                 let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
                 if let Some(offset) = compared.example_offset {
                     let text = format!(
-                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. \
-                         `ottla link repair {link} {topic} --copy-again` copies the topic again."
+                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. If the \
+                         source is right, run `ottla link repair {link} {topic} --copy-again`. If it has given up offsets, or \
+                         was failed over before a verification, produce the right values or tombstones there first."
                     );
                     self.add_difference(target, text);
                 }

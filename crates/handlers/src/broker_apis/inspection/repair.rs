@@ -60,8 +60,17 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         return Err(Refusal::new(ErrorCode::PolicyViolation, text));
     }
 
+    let may_have_standby = match call.broker.links().filter(|_| gives_up) {
+        Some(links) => links.has_link_file().await,
+        None => false,
+    };
+    if may_have_standby && !query.is_forced {
+        let text = "this broker has the file of a cluster link, so a standby may have these records. Switch over to it, and run \
+                    `ottla link repair NAME TOPIC --copy-again` here. If no standby has them, add --force";
+        return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+    }
     if gives_up && !call.broker.image().operations.has_given_up_offsets(topic_id) {
-        note_give_up(call, topic_id).await?;
+        note_give_up(call, topic_id, may_have_standby).await?;
     }
 
     // The command renews its consent twice a second, which is no further change.
@@ -80,8 +89,7 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
 
 /// A standby may have the records, which matters once a reversal makes the topic its mirror. Without links, a repair must
 /// also work while the quorum is down or runs an earlier release.
-async fn note_give_up(call: &Call, topic_id: TopicId) -> Result<(), Refusal> {
-    let is_required = call.broker.links().is_some_and(|links| links.is_configured());
+async fn note_give_up(call: &Call, topic_id: TopicId, is_required: bool) -> Result<(), Refusal> {
     let timeout = if is_required { REQUIRED_NOTE_TIMEOUT } else { NOTE_TIMEOUT };
 
     let (clock, operation) = (&*call.broker.env.clock, Operation::NoteGiveUp { topic_id: topic_id.to_string() });
@@ -94,7 +102,7 @@ async fn note_give_up(call: &Call, topic_id: TopicId) -> Result<(), Refusal> {
 
     if is_required {
         let text = format!(
-            "this broker has ottla.link.config.dir, so the quorum must first store that offsets are given up. {reason} Run \
+            "this broker has the file of a cluster link, so the quorum must first store that offsets are given up. {reason} Run \
              the command again when that is over"
         );
         return Err(Refusal::new(ErrorCode::PolicyViolation, text));

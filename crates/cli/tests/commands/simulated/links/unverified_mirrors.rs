@@ -9,6 +9,8 @@ use crate::simulated::cluster::{Cluster, simulate};
 use crate::simulated::repair::damage;
 
 const VERIFY: &str = "ottla link verify dr --deep";
+const QUICK_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=100"];
+const EAGER_COMPACTION: &str = "--set cleanup.policy=compact --set segment.ms=100 --set min.cleanable.dirty.ratio=0";
 
 /// Follows the advice of health and of `verify`, which must lead to an equal mirror.
 async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &str, cause: &str) {
@@ -51,6 +53,16 @@ async fn purge_quickly(source: &Cluster) {
     assert!(!keys.contains('a'), "{keys}");
 }
 
+async fn miss_tombstone(source: &Cluster, standby: &Cluster) {
+    source.ok(&format!("topic create prices -p 1 {EAGER_COMPACTION}")).await;
+    source.write("prices", 0, "a=1").await;
+    standby.create_link().await;
+
+    standby.ok("link pause dr").await;
+    purge_quickly(source).await;
+    standby.ok("link resume dr").await;
+}
+
 #[test]
 fn a_purge_that_the_link_has_not_seen_is_found() {
     with_sites(3, &CLEANER, async |source, standby| {
@@ -85,14 +97,10 @@ fn a_short_pause_that_outlasts_a_tombstone_is_found() {
 
 #[test]
 fn a_purge_between_two_readings_of_the_configs_is_found() {
-    with_sites(3, &["log.cleaner.backoff.ms=100"], async |source, standby| {
-        create_prices(&source).await;
-        source.ok("config set topic prices segment.ms=100 --yes").await;
-        standby.create_link().await;
-
-        standby.ok("link pause dr").await;
-        purge_quickly(&source).await;
-        standby.ok("link resume dr").await;
+    with_sites(3, &QUICK_CLEANER, async |source, standby| {
+        miss_tombstone(&source, &standby).await;
+        standby.catch_up().await;
+        assert_eq!(standby.json("link status dr").await["topics"][0]["verification_ends"], json!({"0": 5}));
 
         assert_found_and_repaired(&source, &standby, "prices", "may have missed tombstones").await;
     });
@@ -100,7 +108,7 @@ fn a_purge_between_two_readings_of_the_configs_is_found() {
 
 #[test]
 fn a_purge_during_the_first_copy_is_found() {
-    with_sites(1, &["log.cleaner.backoff.ms=100"], async |source, standby| {
+    with_sites(1, &QUICK_CLEANER, async |source, standby| {
         create_prices(&source).await;
         source.ok("config set topic prices segment.ms=100 --yes").await;
         source.write("prices", 0, &large_records()).await;
@@ -182,7 +190,7 @@ fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal(
         (1..=3).for_each(|id| damage(&east, id, [3]));
         east.expect("topic verify orders", 10, "").await;
         east.sleep(15).await;
-        east.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
+        east.expect("topic repair orders --give-up --force --yes", 0, "gave up 1 offset").await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
 
         assert_found_and_repaired(&west, &east, "orders", "given up here").await;
@@ -203,13 +211,55 @@ fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
         east.sleep(15).await;
 
         east.kill(2).await;
-        east.expect("topic repair orders --give-up --yes", 1, "the quorum must first store").await;
+        east.expect("topic repair orders --give-up --force --yes", 1, "the quorum must first store").await;
         east.start([2]).await;
         east.sleep(30).await;
-        east.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
+        east.expect("topic repair orders --give-up --force --yes", 0, "gave up 1 offset").await;
 
         west.catch_up().await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
         assert_found_and_repaired(&west, &east, "orders", "given up here").await;
+    });
+}
+
+#[test]
+fn records_that_a_standby_may_have_are_not_given_up_and_return_by_a_switchover() {
+    with_sites(3, &[], async |east, west| {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.fill("orders", "-p 1 -r 3", 128).await;
+        west.create_link().await;
+        let records = east.records("orders").await;
+
+        (1..=3).for_each(|id| damage(&east, id, [3]));
+        east.expect("topic verify orders", 10, "").await;
+        east.sleep(15).await;
+        east.expect("topic repair orders --give-up --yes", 1, "a standby may have these records").await;
+
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+        expect_set_aside();
+        east.ok("link repair dr orders --copy-again").await;
+        assert_mirrored(&west, &east, "orders").await;
+        assert_eq!(east.records("orders").await, records);
+    });
+}
+
+#[test]
+fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_source() {
+    with_sites(1, &QUICK_CLEANER, async |east, west| {
+        miss_tombstone(&east, &west).await;
+        west.catch_up().await;
+        west.ok("link failover dr").await;
+        west.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
+
+        east.expect("link reverse dr", 0, "before a verification").await;
+        east.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
+        east.expect("link verify dr --deep", 1, "tombstones there first").await;
+        west.until("west has no problem", async || west.json("link status dr").await["problems"] == json!([])).await;
+
+        west.write("prices", 0, "a=").await;
+        east.catch_up().await;
+        east.ok("link verify dr --deep").await;
+        assert_eq!(east.json("link status dr").await["problems"], json!([]));
     });
 }
