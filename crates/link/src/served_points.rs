@@ -211,7 +211,7 @@ fn describe(image: &Image, topic: &Topic) -> SourceTopic {
         replication_factor: topic.partitions.iter().map(|(_, it)| it.replicas.len() as i16).min().unwrap_or(1),
         role,
         promotion: linked.as_ref().and_then(|linked| linked.promotion),
-        is_unverified: linked.as_ref().is_some_and(|linked| linked.unverified.is_some()),
+        is_unverified: linked.as_ref().is_some_and(|linked| linked.has_failed_over_unverified()),
         mirrored_id: linked.as_ref().and_then(|linked| linked.source_id.clone()),
         promoted_ms: linked.filter(|linked| linked.state == TopicState::Promoted).map(|linked| linked.since_ms),
         partitions: vec![None; topic.partitions.len()],

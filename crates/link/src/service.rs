@@ -1,5 +1,6 @@
 //! The links of one broker. It starts and ends their tasks as the metadata changes, and routes their queries.
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -217,9 +218,9 @@ impl LinkQueries for Links {
         let disk = env.disk.clone();
         Box::pin(async move {
             let Some(directory) = directory else { return false };
-            let list = move || {
-                let entries = disk.read_dir(&directory).unwrap_or_default();
-                entries.iter().any(|entry| Path::new(&entry.name).extension().is_some_and(|it| it == "properties"))
+            let list = move || match disk.read_dir(&directory) {
+                Ok(entries) => entries.iter().any(|it| Path::new(&it.name).extension() == Some("properties".as_ref())),
+                Err(error) => error.kind() != ErrorKind::NotFound,
             };
             env::run_blocking(&*env.spawn, "link-config", list).await.unwrap_or(true)
         })

@@ -216,12 +216,17 @@ impl Image {
 
     /// Why a mirror may differ from its source in a way that only `verify --deep` finds.
     pub fn needs_verification(&self, link: &Link, topic: &Topic, linked: &LinkedTopic) -> Option<VerificationCause> {
+        self.verification_cause(link, topic, linked).filter(|_| linked.state == TopicState::Mirror)
+    }
+
+    /// Like [`Self::needs_verification`], for a topic in any state.
+    pub fn verification_cause(&self, link: &Link, topic: &Topic, linked: &LinkedTopic) -> Option<VerificationCause> {
         let first_copy = (linked.has_unsafe_copy(link) && self.is_compacted_mirror(&topic.name))
             .then_some(VerificationCause::Tombstones);
         let given_up = self.operations.has_given_up_offsets(topic.id).then_some(VerificationCause::GivenUpOffsets);
         let noted = linked.unverified.map(|unverified| unverified.cause);
 
-        first_copy.max(given_up).max(noted).filter(|_| linked.state == TopicState::Mirror)
+        first_copy.max(given_up).max(noted)
     }
 
     /// A mirror has its source's effective policy as a config of its own.

@@ -74,6 +74,8 @@ pub struct RepairTopic {
     /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log. Any
     /// replica disregards those with which it has an [outcome conflict](FaultyRange::has_outcome_conflict).
     pub is_forced: bool,
+    /// Whether the operator has confirmed that the other cluster of a link lacks the records too.
+    pub has_no_standby: bool,
     /// Whether each of these transactions in doubt is committed or aborted.
     pub outcomes: Vec<(TransactionPlace, bool)>,
 }

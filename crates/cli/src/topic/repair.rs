@@ -36,6 +36,10 @@ pub struct Repair {
     #[arg(long, requires = "give_up")]
     force: bool,
 
+    /// Confirm that no standby has the records, if the brokers have the file of a cluster link
+    #[arg(long, requires = "give_up")]
+    no_standby: bool,
+
     /// Commit these transactions in doubt, which an earlier --give-up has listed; separated by commas
     #[arg(long, requires = "give_up", value_delimiter = ',', value_name = "PARTITION:OFFSET")]
     commit: Vec<TransactionPlace>,
@@ -71,7 +75,14 @@ impl Repair {
         let outcomes = self.outcomes()?;
         let session = self.connect.session(&env, console)?;
         let (topic, partitions) = (self.topic, self.partition);
-        let repair = TopicRepair { session: &session, topic, partitions, is_forced: self.force, outcomes };
+        let repair = TopicRepair {
+            session: &session,
+            topic,
+            partitions,
+            is_forced: self.force,
+            has_no_standby: self.no_standby,
+            outcomes,
+        };
         let damage = if self.give_up { repair.describe_settled().await? } else { repair.describe().await? };
         Table::of(&["TOPIC", "PARTITION", "BROKER", "START", "END", "REPAIR", "DETAIL"], &damage.ranges)
             .print(self.output, console)?;

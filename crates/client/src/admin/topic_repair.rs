@@ -20,6 +20,8 @@ pub struct TopicRepair<'a> {
     pub partitions: Vec<i32>,
     /// See [`RepairTopic::is_forced`].
     pub is_forced: bool,
+    /// See [`RepairTopic::has_no_standby`].
+    pub has_no_standby: bool,
     /// Whether each of these transactions in doubt is to be committed.
     pub outcomes: BTreeMap<TransactionPlace, bool>,
 }
@@ -229,6 +231,7 @@ impl TopicRepair<'_> {
             partitions: self.partitions.clone(),
             give_up: Vec::new(),
             is_forced: self.is_forced,
+            has_no_standby: self.has_no_standby,
             outcomes: self.outcomes.iter().map(|(place, commits)| (*place, *commits)).collect(),
         }
     }

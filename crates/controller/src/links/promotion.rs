@@ -10,7 +10,7 @@ use private_api::links::{
 use record::LeaderEpoch;
 
 use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, highest_epoch, next_epoch};
-use super::past_truncations;
+use super::{past_truncations, verification};
 
 pub(super) fn promote(
     draft: &mut ChangeDraft<'_>,
@@ -72,9 +72,13 @@ fn open_topic(
     // The demotion of this cluster may be so recent that it still sends clients away.
     draft.end_rebootstrap();
 
-    // The promotion tells the same, but only until this cluster is a mirror again.
     if is_failover && state == TopicState::Promoted {
+        // The promotion tells the same, but only until this cluster is a mirror again.
         linked.lose_epochs(0..epoch - REVERSAL_EPOCH_GAP, draft.state.wall_ms, LOST_EPOCHS_MS);
+
+        if let Some(cause) = draft.image().verification_cause(link, topic, &linked) {
+            verification::mark(&mut linked, cause, draft.state.wall_ms);
+        }
     }
 
     let had_stopped =

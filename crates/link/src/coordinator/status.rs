@@ -285,7 +285,8 @@ impl Coordinator {
             let found = state.latest.as_ref().and_then(|latest| latest.reading.topics.get(name));
             found.is_some_and(|it| it.role == SourceRole::Mirror)
         };
-        let unverified = topics.iter().filter(|(name, (_, linked))| linked.unverified.is_some() && !is_reversed(name));
+        let unverified =
+            topics.iter().filter(|(name, (_, linked))| linked.has_failed_over_unverified() && !is_reversed(name));
         let (link, names) = (self.name(), some_of(unverified.map(|(name, _)| name)));
 
         (!names.is_empty()).then(|| {

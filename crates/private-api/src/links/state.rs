@@ -343,6 +343,11 @@ impl LinkedTopic {
         !self.is_verified && link.source.as_ref().is_some_and(|source| source.lacks_delete_horizons)
     }
 
+    /// Whether the mirror still needed a verification when it was failed over.
+    pub fn has_failed_over_unverified(&self) -> bool {
+        self.unverified.is_some() && self.promotion.is_some_and(|promotion| promotion.is_failover)
+    }
+
     /// Sends the clients of these leader epochs back, for so long.
     pub fn lose_epochs(&mut self, epochs: Range<i32>, now_ms: i64, for_ms: i64) {
         self.lost_epochs.retain(|lost| lost.until_ms > now_ms);

@@ -303,10 +303,15 @@ impl Verification {
                 self.keys += compared.key_count;
                 let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
                 if let Some(offset) = compared.example_offset {
+                    let remedy = match target.topic.linked.state.is_fetched() {
+                        true => format!(
+                            "If the source is right, run `ottla link repair {link} {topic} --copy-again`. If it has given up \
+                             offsets, or was failed over before a verification, produce the right values or tombstones there first."
+                        ),
+                        false => "If the source is right, produce its values or tombstones here.".to_owned(),
+                    };
                     let text = format!(
-                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. If the \
-                         source is right, run `ottla link repair {link} {topic} --copy-again`. If it has given up offsets, or \
-                         was failed over before a verification, produce the right values or tombstones there first."
+                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. {remedy}"
                     );
                     self.add_difference(target, text);
                 }

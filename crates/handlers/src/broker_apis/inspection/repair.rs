@@ -64,9 +64,9 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         Some(links) => links.has_link_file().await,
         None => false,
     };
-    if may_have_standby && !query.is_forced {
+    if may_have_standby && !query.has_no_standby {
         let text = "this broker has the file of a cluster link, so a standby may have these records. Switch over to it, and run \
-                    `ottla link repair NAME TOPIC --copy-again` here. If no standby has them, add --force";
+                    `ottla link repair NAME TOPIC --copy-again` here. If no standby has them, add --no-standby";
         return Err(Refusal::new(ErrorCode::PolicyViolation, text));
     }
     if gives_up && !call.broker.image().operations.has_given_up_offsets(topic_id) {

@@ -190,7 +190,7 @@ fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal(
         (1..=3).for_each(|id| damage(&east, id, [3]));
         east.expect("topic verify orders", 10, "").await;
         east.sleep(15).await;
-        east.expect("topic repair orders --give-up --force --yes", 0, "gave up 1 offset").await;
+        east.expect("topic repair orders --give-up --no-standby --yes", 0, "gave up 1 offset").await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
 
         assert_found_and_repaired(&west, &east, "orders", "given up here").await;
@@ -211,10 +211,10 @@ fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
         east.sleep(15).await;
 
         east.kill(2).await;
-        east.expect("topic repair orders --give-up --force --yes", 1, "the quorum must first store").await;
+        east.expect("topic repair orders --give-up --no-standby --yes", 1, "the quorum must first store").await;
         east.start([2]).await;
         east.sleep(30).await;
-        east.expect("topic repair orders --give-up --force --yes", 0, "gave up 1 offset").await;
+        east.expect("topic repair orders --give-up --no-standby --yes", 0, "gave up 1 offset").await;
 
         west.catch_up().await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
@@ -261,5 +261,25 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
         east.catch_up().await;
         east.ok("link verify dr --deep").await;
         assert_eq!(east.json("link status dr").await["problems"], json!([]));
+    });
+}
+
+#[test]
+fn a_failover_to_a_mirror_with_offsets_that_were_given_up_stays_in_health() {
+    with_sites(1, &[], async |east, west| {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        sim_cluster::fault_errors::OUTAGE.expect();
+        east.fill("orders", "-p 1 -r 1", 128).await;
+        west.create_link().await;
+        damage(&east, 1, [3]);
+        east.expect("topic verify orders", 10, "").await;
+        east.sleep(15).await;
+        east.ok("topic repair orders --give-up --no-standby --yes").await;
+        west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
+        east.catch_up().await;
+
+        east.ok("link failover dr").await;
+        east.until_finding("link-incomplete", &["orders", "failed over before a verification"]).await;
+        west.expect("link reverse dr", 0, "before a verification").await;
     });
 }
