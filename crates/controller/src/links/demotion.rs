@@ -136,7 +136,6 @@ pub(super) fn reverse(
         let promotion = repair.promotion.as_ref().ok_or("The reversal lacks the other cluster's promotion offsets.")?;
         if promotion.is_unverified {
             verification::mark(&mut linked, VerificationCause::UnverifiedSource, draft.state.wall_ms);
-            draft.warnings.push(format!("The other cluster has failed {} over before a verification.", topic.name));
         }
         let topic = begin_reversal_epoch(draft, &topic, &mut linked, promotion);
         mirror_again(draft, &topic, linked, repair)?;

@@ -291,8 +291,9 @@ impl Coordinator {
 
         (!names.is_empty()).then(|| {
             format!(
-                "{names} may have deleted keys or lack records, since the link {link} has failed over before a verification; \
-                 run `ottla link verify {link} --deep` once the source is back. This ends with the link's reversal or deletion"
+                "{names} may lack records or still have deleted keys, since the link {link} has failed over before a \
+                 verification; run `ottla link verify {link} --deep` once the source is back. This ends with the link's reversal \
+                 or deletion"
             )
         })
     }

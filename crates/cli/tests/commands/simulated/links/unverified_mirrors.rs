@@ -27,6 +27,16 @@ async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &
     assert_eq!(standby.json("link status dr").await["problems"], json!([]));
 }
 
+/// Damages one batch of `orders` on each of its replicas, and waits until the leader knows that nobody has it.
+async fn damage_all_replicas(cluster: &Cluster, replicas: i32) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    sim_cluster::fault_errors::OUTAGE.expect();
+    (1..=replicas).for_each(|id| damage(cluster, id, [3]));
+
+    cluster.expect("topic verify orders", 10, "").await;
+    cluster.sleep(15).await;
+}
+
 /// Deletes the key `a`, and waits until its tombstone is gone.
 async fn purge(source: &Cluster) {
     source.write("prices", 0, "a=").await;
@@ -182,14 +192,10 @@ fn a_verification_before_the_end_of_the_copy_does_not_count() {
 #[test]
 fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal() {
     with_sites(3, &[], async |east, west| {
-        sim_cluster::fault_errors::CORRUPTION.expect();
-        sim_cluster::fault_errors::OUTAGE.expect();
         east.fill("orders", "-p 1 -r 3", 128).await;
         west.create_link().await;
 
-        (1..=3).for_each(|id| damage(&east, id, [3]));
-        east.expect("topic verify orders", 10, "").await;
-        east.sleep(15).await;
+        damage_all_replicas(&east, 3).await;
         east.expect("topic repair orders --give-up --no-standby --yes", 0, "gave up 1 offset").await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
 
@@ -202,13 +208,9 @@ fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
     simulate(async |world| {
         let (east, west) = (start_site_with_controller(&world, "east").await, start_site(&world, "west", 1, &[]).await);
         write_link_files(&east, &west).await;
-        sim_cluster::fault_errors::CORRUPTION.expect();
-        sim_cluster::fault_errors::OUTAGE.expect();
         east.fill("orders", "-p 1 -r 1", 128).await;
         west.create_link().await;
-        damage(&east, 1, [3]);
-        east.expect("topic verify orders", 10, "").await;
-        east.sleep(15).await;
+        damage_all_replicas(&east, 1).await;
 
         east.kill(2).await;
         east.expect("topic repair orders --give-up --no-standby --yes", 1, "the quorum must first store").await;
@@ -225,15 +227,11 @@ fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
 #[test]
 fn records_that_a_standby_may_have_are_not_given_up_and_return_by_a_switchover() {
     with_sites(3, &[], async |east, west| {
-        sim_cluster::fault_errors::CORRUPTION.expect();
-        sim_cluster::fault_errors::OUTAGE.expect();
         east.fill("orders", "-p 1 -r 3", 128).await;
         west.create_link().await;
         let records = east.records("orders").await;
 
-        (1..=3).for_each(|id| damage(&east, id, [3]));
-        east.expect("topic verify orders", 10, "").await;
-        east.sleep(15).await;
+        damage_all_replicas(&east, 3).await;
         east.expect("topic repair orders --give-up --yes", 1, "a standby may have these records").await;
 
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
@@ -252,6 +250,9 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
         west.ok("link failover dr").await;
         west.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
 
+        east.expect("link reverse dr --dry-run", 0, "--deep` there first").await;
+        west.expect("link verify dr --deep", 1, "prices").await;
+
         east.expect("link reverse dr", 0, "before a verification").await;
         east.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
         east.expect("link verify dr --deep", 1, "tombstones there first").await;
@@ -267,13 +268,9 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
 #[test]
 fn a_failover_to_a_mirror_with_offsets_that_were_given_up_stays_in_health() {
     with_sites(1, &[], async |east, west| {
-        sim_cluster::fault_errors::CORRUPTION.expect();
-        sim_cluster::fault_errors::OUTAGE.expect();
         east.fill("orders", "-p 1 -r 1", 128).await;
         west.create_link().await;
-        damage(&east, 1, [3]);
-        east.expect("topic verify orders", 10, "").await;
-        east.sleep(15).await;
+        damage_all_replicas(&east, 1).await;
         east.ok("topic repair orders --give-up --no-standby --yes").await;
         west.ok(&format!("link switchover dr --source-bootstrap-server {}", east.address())).await;
         east.catch_up().await;
