@@ -12,6 +12,10 @@ TIERS = ("test", "ci", "long")
 TEST = {"confluent-kafka", "confluent-kafka-cluster", "teardown"}
 
 LONG = {
+    # Each of these takes from half a minute to five minutes of a slow core.
+    "console", "containers-image", "kafka-tools", "operations-deploy", "operations-guides", "operations-memory",
+    "operations-peers", "operations-scaling", "operations-throttles", "packages", "runtimes-compose", "share-groups",
+    "tables-schemas", "takeover-refusals", "tiering-flights",
     # This starts Kafka seven times.
     "takeover-check",
     # This starts Kafka more than ten times.
@@ -24,7 +28,7 @@ LONG = {
     "tables-external_catalog",
     # This fetches helm, and restarts whole clusters.
     "containers-chart",
-    # These start Docker, Kubernetes or systemd. `ci` has one short run of Compose.
+    # These start Docker, Kubernetes or systemd.
     "runtimes-docker", "runtimes-kubernetes", "runtimes-strimzi", "runtimes-systemd", "runtimes-testcontainers",
     # These measure memory or need a fast broker.
     "churn", "events", "flights", "flights-secured", "growth", "hostile", "operations-memory_sweep",

@@ -7,7 +7,7 @@ use std::path::Path;
 const FILE: &str = "xtask/job-costs.txt";
 const HEADER: &str = "\
 # The tier, the elapsed seconds and the CPU seconds of each slow job, by which the scheduler orders the jobs.
-# `cargo xtask test --record-costs` and `cargo xtask ci --record-costs` write this file.
+# `cargo xtask test --record-costs` and `cargo xtask ci --record-costs` write their lines of this file.
 ";
 /// Quicker jobs are not recorded.
 const RECORDED_SECONDS_MIN: f64 = 3.0;

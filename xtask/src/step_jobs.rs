@@ -104,6 +104,11 @@ impl<'a> StepJobs<'a> {
                 let names = self.chosen_suites(tiers::suites_of_part(prefixes, &all))?.join(",");
                 self.add_clients(jobs, format!("--broker ottla --only {names}"))?;
             }
+            Action::NamedClients(suites) => {
+                for suite in self.chosen_suites(suites.to_vec())? {
+                    self.add_clients(jobs, format!("--broker ottla --only {suite}"))?;
+                }
+            }
             Action::FullClients(suites) => {
                 let names = self.chosen_suites(suites.to_vec())?.join(",");
                 self.add_clients(jobs, format!("--broker ottla --only {names} --full"))?;

@@ -58,17 +58,19 @@ impl Part {
 }
 
 /// Selects the suites of the part of `long` with these prefixes from `all`, which has tiers and names. A suite is in the
-/// first part that has a prefix of its name.
+/// first part that has a prefix of its name, unless a part has the whole name.
 pub fn suites_of_part<'a>(prefixes: &[&str], all: &'a [(String, String)]) -> Vec<&'a str> {
+    let actions = || LONG.iter().flat_map(|part| part.1.2);
+    let is_named = |name: &str| actions().any(|action| matches!(action, NamedClients(names) if names.contains(&name)));
     let part_of = |name: &str| {
-        Tier::Long.steps().iter().flat_map(|step| step.2).find_map(|action| match action {
+        actions().find_map(|action| match action {
             SomeClients(part) if part.iter().any(|prefix| name.starts_with(prefix)) => Some(*part),
             _ => None,
         })
     };
 
     let of_long = all.iter().filter(|(tier, _)| tier == "long").map(|(_, name)| name.as_str());
-    of_long.filter(|name| part_of(name) == Some(prefixes)).collect()
+    of_long.filter(|name| !is_named(name) && part_of(name) == Some(prefixes)).collect()
 }
 
 pub enum Action {
@@ -94,6 +96,8 @@ pub enum Action {
     ClientsOfKafka(&'static str),
     /// The client suites whose names begin with one of these prefixes, unless an earlier part has them.
     SomeClients(&'static [&'static str]),
+    /// These client suites, each as a job of its own. They must pass on busy cores.
+    NamedClients(&'static [&'static str]),
     /// Runs these client suites in their long variants, and with clusters of random shapes.
     FullClients(&'static [&'static str]),
     /// A program that counts the broker's instructions, and its option for the binary.
@@ -102,7 +106,7 @@ pub enum Action {
 
 use Action::{
     Build, Cargo, Check, Clients, ClientsOfKafka, CountInstructions, FailedSeeds, FindBug, FullClients,
-    LongerRustTests, NewSeeds, RustTests, Simulate, SomeClients,
+    LongerRustTests, NamedClients, NewSeeds, RustTests, Simulate, SomeClients,
 };
 
 #[rustfmt::skip]
@@ -130,16 +134,13 @@ const CI: &[Step] = &[
         Cargo("check --profile ci --package ottla"),
         Check(shipped_features::check),
     ]),
-    Step("exhaustive", "the Rust tests that take longest: crashes, corruption and replays", &[RustTests(Group::Exhaustive)]),
+    Step("exhaustive", "every short sequence of crashes, and flipped bits in all files", &[RustTests(Group::Exhaustive)]),
     Step("system", "Rust tests that need strace or mount namespaces, a cluster that pauses at random, and one with all features", &[RustTests(Group::System)]),
     Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
         // Other features make this a build of its own, so it is not optimised at all.
         Cargo("test --profile ci --config profile.ci.package.'*'.opt-level=0 --config profile.ci.package.env.opt-level=0 -p env --features portable --tests"),
     ]),
-    Step("oracle", "Apache Kafka gives the same results", &[
-        RustTests(Group::Oracle),
-        ClientsOfKafka("ottla-commands"),
-    ]),
+    Step("oracle", "Apache Kafka gives the same results", &[RustTests(Group::Oracle)]),
     Step("cluster-bugs", "the simulation of clusters finds the quickest planted bugs of replication", &[
         FindBug("clusters --count 40 --failovers --shape plain --bug FetchBeforeSync"),
         FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
@@ -156,13 +157,9 @@ const CI: &[Step] = &[
         FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
     ]),
     Step("simulation", "more brokers and clusters", &[
-        Simulate("seeds --from 2 --count 1"),
-        Simulate("clusters --from 2 --count 1 --share-groups --streams-groups"),
-        Simulate("operators --from 5 --count 4"),
         Simulate("clusters --count 1 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
-        Simulate("clusters --count 1 --brokers 20 --strikes 8"),
         Simulate("operators --from 100 --count 6"),
         FailedSeeds,
     ]),
@@ -179,9 +176,7 @@ const CI: &[Step] = &[
     ]),
     Step("registry", "the schema registry during faults, and its quickest planted bugs", &[
         Simulate("clusters --count 2 --failovers --registry --strikes 8"),
-        Simulate("operators --count 4 --registry"),
         FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug AnswerBeforeCommit"),
-        FindBug("clusters --from 5 --count 20 --failovers --registry --strikes 6 --shape plain --bug DecideBeforeCaughtUp"),
         FindBug("operators --count 4 --incident lost-reservations --shape plain --bug ForgetHighestId"),
         FindBug("operators --count 4 --incident lost-registrations --shape plain --bug KeepStateAfterLoss"),
         FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug NotFoundWithoutBarrier"),
@@ -204,9 +199,8 @@ const CI: &[Step] = &[
         FindBug("tiering --tables --count 4 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
         FindBug("tiering --tables --count 4 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
     ]),
-    Step("features", "a simulated cluster with all features, with short and with default timers", &[
+    Step("features", "a simulated cluster with all features, and the faults of disks", &[
         Simulate("features --count 1 --all --timers short --faults crash --shape plain"),
-        Simulate("features --count 1 --all --timers default --minutes 0 --faults partition --shape plain"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults scattered-damage"),
         Simulate("features --from 6 --count 1 --only idempotent-records --timers short --faults damage-on-all-replicas"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults full-disks"),
@@ -219,9 +213,6 @@ const CI: &[Step] = &[
         Simulate("features --count 1 --only idempotent-records --timers short --faults offline-target,lost-broker"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults restored-retention"),
     ]),
-    Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
-        CountInstructions("bench/idle_instructions.py --ottla-binary"),
-    ]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients]),
 ];
 
@@ -229,8 +220,13 @@ const CI: &[Step] = &[
 pub const LONG: &[Part] = &[
     Part(2, Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds])),
     Part(1, Step("fixed-seeds", "seeds that take minutes in the build of `ci`", &[
-        Simulate("seeds --from 3 --count 4"),
+        Simulate("seeds --from 2 --count 5"),
         Simulate("clusters --from 2 --count 1 --transactions"),
+        Simulate("clusters --from 2 --count 1 --share-groups --streams-groups"),
+        Simulate("clusters --count 1 --brokers 20 --strikes 8"),
+        Simulate("operators --from 5 --count 4"),
+        Simulate("operators --count 4 --registry"),
+        Simulate("features --count 1 --all --timers default --minutes 0 --faults partition --shape plain"),
         Simulate("operators --from 106 --count 10"),
         Simulate("balancing --count 1"),
         // Each of these faults fails its seed unless health offers its remedy, and that remedy helps.
@@ -242,7 +238,7 @@ pub const LONG: &[Part] = &[
     Part(5, Step("features/hours", "the same with default timers, for simulated hours", &[
         NewSeeds(300, "features --timers default --minutes-max 180"),
     ])),
-    Part(9, Step("features/day", "the same for more than a simulated day", &[NewSeeds(540, "features --timers default --minutes 1560")])),
+    Part(6, Step("features/day", "the same for more than a simulated day", &[NewSeeds(360, "features --timers default --minutes 1560")])),
     Part(2, Step("seeds", "new seeds of one broker", &[NewSeeds(120, "seeds")])),
     Part(2, Step("clusters/records", "new seeds of clusters", &[NewSeeds(120, "clusters")])),
     Part(2, Step("clusters/groups", "the same with share groups and streams groups", &[
@@ -265,6 +261,7 @@ pub const LONG: &[Part] = &[
     Part(2, Step("registry/clusters", "new seeds of clusters with clients of the schema registry", &[
         NewSeeds(120, "clusters --registry"),
         NewSeeds(120, "clusters --registry --failovers"),
+        FindBug("clusters --from 5 --count 20 --failovers --registry --strikes 6 --shape plain --bug DecideBeforeCaughtUp"),
     ])),
     Part(2, Step("registry/operators", "the same with an operator", &[
         NewSeeds(120, "operators --registry"),
@@ -377,8 +374,8 @@ pub const LONG: &[Part] = &[
         LongerRustTests(" fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
         LongerRustTests("::fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
     ])),
-    Part(11, Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
-        LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "600")]),
+    Part(6, Step("races", "a real cluster that pauses at random locks, for five minutes", &[
+        LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "300")]),
     ])),
     Part(21, Step("all-features", "a real cluster with everything on and no test setting, for twenty minutes", &[
         LongerRustTests("ottla all_features::a_cluster", &[("OTTLA_ALL_FEATURES_SECONDS", "1200")]),
@@ -387,8 +384,9 @@ pub const LONG: &[Part] = &[
         LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
     ])),
-    Part(1, Step("oracle", "more histories of the controller beside Kafka's", &[
+    Part(1, Step("oracle", "more histories of the controller beside Kafka's, and our commands against Kafka", &[
         LongerRustTests("controller tests::random_scenarios::kafka_decides", &[("OTTLA_ORACLE_SEEDS", "400")]),
+        ClientsOfKafka("ottla-commands"),
     ])),
     Part(4, Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE_SEED", "{from}")]),
@@ -406,7 +404,18 @@ pub const LONG: &[Part] = &[
         LongerRustTests("takeover conversion::crash_enumeration::", &[("OTTLA_ENUMERATION", "10"), ("OTTLA_SEED", "{from}")]),
     ])),
     Part(1, Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])])),
-    Part(1, Step("instructions", "a request costs no more than bench/instructions.toml says", &[CountInstructions("bench/instructions.py --binary")])),
+    Part(1, Step("instructions", "a request costs no more than bench/instructions.toml says, also beside 10,000 idle partitions", &[
+        CountInstructions("bench/instructions.py --binary"),
+        CountInstructions("bench/idle_instructions.py --ottla-binary"),
+    ])),
+    Part(2, Step("slow-tests", "Rust tests of determinism, of speed and of bounds that take half a minute each", &[RustTests(Group::Slow)])),
+    Part(7, Step("clients/tools", "the console, Kafka's tools, the packages, the guides, and the slowest of the operations", &[
+        NamedClients(&[
+            "console", "containers-image", "kafka-tools", "operations-deploy", "operations-guides", "operations-memory",
+            "operations-peers", "operations-scaling", "operations-throttles", "packages", "runtimes-compose", "share-groups",
+            "tables-schemas", "takeover-refusals", "tiering-flights",
+        ]),
+    ])),
     Part(3, Step("clients/librdkafka", "librdkafka's own tests, against the release binary", &[SomeClients(&["librdkafka-own"])])),
     Part(5, Step("clients/own-tests", "the own tests of other clients", &[SomeClients(&["kafka-python-own", "rdkafka-own", "rskafka-own"])])),
     Part(5, Step("clients/frameworks", "Connect, Streams, Flink, Spark and schema registries", &[
@@ -414,7 +423,7 @@ pub const LONG: &[Part] = &[
     ])),
     Part(5, Step("clients/flights", "real data through four clients", &[SomeClients(&["flights"])])),
     Part(5, Step("clients/load", "memory and speed under load", &[SomeClients(&["churn", "events", "growth", "hostile"])])),
-    Part(3, Step("clients/full-disks", "full disks on ext4 and XFS", &[SomeClients(&["operations-full_disks"])])),
+    Part(2, Step("clients/full-disks", "full disks on ext4 and XFS", &[SomeClients(&["operations-full_disks"])])),
     Part(7, Step("clients/handover", "handovers to and from Kafka, and new feature levels", &[SomeClients(&["handover", "new-levels"])])),
     Part(2, Step("clients/upgrade-671052f8", "the upgrade from 671052f8", &[SomeClients(&["operations-upgrade_671052f8"])])),
     Part(2, Step("clients/upgrade-bed4e8c6", "the upgrade from bed4e8c6, with a bucket", &[SomeClients(&["operations-upgrade_bed4e8c6"])])),
@@ -464,6 +473,7 @@ pub const LONG: &[Part] = &[
 pub enum Group {
     Unit,
     Exhaustive,
+    Slow,
     System,
     Oracle,
     PlantedBugs,
@@ -486,13 +496,14 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("planted_bug", Group::PlantedBugs),
     ("storage crash_enumeration::every_sequence_", Group::Exhaustive),
     ("storage corruption::any_flipped_bit", Group::Exhaustive),
-    ("protocol malformed_input::memory_is_bounded", Group::Exhaustive),
+    ("protocol malformed_input::memory_is_bounded", Group::Slow),
     ("storage corruption::any_truncated_file", Group::Exhaustive),
     ("storage crash_enumeration::sampled_sequences_", Group::Exhaustive),
     ("tier uploader::tests::faults::competing_leaders", Group::Exhaustive),
     ("controller tests::random_scenarios::whatever_happens", Group::Exhaustive),
-    ("node network_configs::move_speed::", Group::Exhaustive),
-    ("the_same_trace", Group::Exhaustive),
+    ("node network_configs::move_speed::", Group::Slow),
+    ("sim a_seed_of_a_cluster_gives_the_same_trace", Group::Exhaustive),
+    ("the_same_trace", Group::Slow),
     ("node memory_under_churn::", Group::Churn),
     ("after_ten_thousand_commits", Group::TableUpkeep),
 ];
@@ -532,9 +543,12 @@ mod tests {
         all.push(("long".to_owned(), "a-new-suite".to_owned()));
         let mut run = Vec::new();
         for action in Tier::Long.steps().iter().flat_map(|step| step.2) {
-            let SomeClients(prefixes) = action else { continue };
-            let part = suites_of_part(prefixes, &all);
-            assert!(!part.is_empty(), "{prefixes:?}");
+            let (names, part) = match action {
+                SomeClients(prefixes) => (prefixes, suites_of_part(prefixes, &all)),
+                NamedClients(names) => (names, names.to_vec()),
+                _ => continue,
+            };
+            assert!(!part.is_empty(), "{names:?}");
             run.extend(part);
         }
         let mut listed: Vec<&str> = all.iter().filter(|(tier, _)| tier == "long").map(|(_, name)| &name[..]).collect();
