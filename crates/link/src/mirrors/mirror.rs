@@ -41,8 +41,6 @@ pub(super) struct Progress {
     pub skipped_end: Option<Offset>,
     /// The source's leader epoch of the last batch, once that was appended or found to be equal.
     pub source_epoch: Option<LeaderEpoch>,
-    /// The first offsets of transactions whose markers may have been in a gap, unless the source still has these batches.
-    pub unconfirmed_transactions: Vec<Offset>,
     pub source_compaction: Option<SourceCompaction>,
     refused_producer_at: Option<Instant>,
 }
@@ -62,8 +60,6 @@ pub(super) struct TopicRules {
     pub linked: LinkedTopic,
     pub is_compacted: bool,
     pub delete_retention_ms: i64,
-    /// See [`private_api::links::SourceCluster::lacks_delete_horizons`].
-    pub lacks_delete_horizons: bool,
     /// Each is `None` if it deletes nothing.
     pub retention_ms: Option<i64>,
     pub retention_bytes: Option<u64>,
@@ -72,7 +68,6 @@ pub(super) struct TopicRules {
 impl TopicRules {
     pub fn of_link(context: &Context, link: &str) -> Vec<Arc<TopicRules>> {
         let (image, broker) = (context.image(), &context.broker);
-        let source = image.operations.link(link).and_then(|link| link.source);
         let rules_of = |(topic, linked): (&Arc<Topic>, LinkedTopic)| {
             let config = image.topic_config(&topic.name, broker.node_id, broker.replicas.broker_configs());
             Arc::new(TopicRules {
@@ -81,7 +76,6 @@ impl TopicRules {
                 linked,
                 is_compacted: config.cleanup.compact,
                 delete_retention_ms: config.delete_retention_ms,
-                lacks_delete_horizons: source.as_ref().is_some_and(|source| source.lacks_delete_horizons),
                 retention_ms: config.retention_ms.filter(|_| config.cleanup.delete),
                 retention_bytes: config.retention_bytes.filter(|_| config.cleanup.delete),
             })
@@ -108,7 +102,6 @@ impl Mirror {
             explained_start: None,
             skipped_end: None,
             source_epoch: None,
-            unconfirmed_transactions: Vec::new(),
             source_compaction: None,
             refused_producer_at: None,
         };

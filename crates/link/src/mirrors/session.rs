@@ -49,8 +49,8 @@ pub(super) struct Partitions {
     pub unvalidated: BTreeSet<Key>,
     /// The partitions that wait for the source's configs of their topics.
     pub without_configs: BTreeSet<Key>,
-    /// The partitions with transactions whose markers may have been in a gap.
-    pub with_unconfirmed_transactions: BTreeSet<Key>,
+    /// The partitions that hold batches, because the marker of a transaction may have been in the gap before them.
+    pub with_held_batches: BTreeSet<Key>,
     /// When the last request was sent that has got a response.
     pub responded_ms: i64,
     /// How often the size of a response is halved, because the source has throttled larger ones.

@@ -1,10 +1,8 @@
-//! Decides whether a mirror may pass offsets that its source has compacted, where it may miss a tombstone or an abort marker.
+//! Decides whether a mirror may pass offsets that its source has compacted, where it may miss a tombstone.
 //!
 //! It stops if it was behind for longer than the source keeps those. Otherwise it goes on once the metadata says that the topic
 //! needs a verification, since `delete.retention.ms` may have been lower between two readings of the source's configs.
-use bytes::Bytes;
 use private_api::links::TopicState;
-use record::{BatchView, Batches, Offset};
 
 use super::{Cursor, FetchError};
 use crate::mirrors::mirror::SourceCompaction;
@@ -17,22 +15,15 @@ pub(in crate::mirrors) const ABSENCE_MS_MAX: i64 = 10_000;
 
 impl Cursor {
     /// Decides on a batch that compaction has changed, or that follows a gap.
-    pub(super) fn check_compacted(&self, follows_gap: bool, now_ms: i64) -> Result<(), FetchError> {
-        let rules = &self.mirror.rules;
-        let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
-
-        // A gap may have had the marker that aborts an open transaction, which its producer's next one would commit.
-        let may_miss_marker = follows_gap
-            && rules.is_compacted
-            && lag_ms > rules.delete_retention_ms
-            && self.mirror.replica.log().first_undecided_offset().is_some();
-        if may_miss_marker || self.was_behind_for_too_long(now_ms) {
+    pub(super) fn check_compacted(&self, now_ms: i64) -> Result<(), FetchError> {
+        if self.was_behind_for_too_long(now_ms) {
             self.require_recovery_point()?;
-            let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones and abort \
-                        markers. If a new copy takes longer than that, raise it at the source first";
+            let text = "was behind for longer than delete.retention.ms, so it may have missed tombstones. If a new \
+                        copy takes longer than that, raise it at the source first";
             return Err(self.stop(text, true));
         }
 
+        let lag_ms = now_ms - self.mirror.progress.lock().caught_up_ms;
         if lag_ms > COMPACTED_LAG_MS_MIN && self.source_compaction(now_ms).is_none() {
             return Err(FetchError::ConfigsUnknown);
         }
@@ -79,45 +70,6 @@ impl Cursor {
         match self.mirror.rules.linked.state == TopicState::Mirror && !self.mirror.progress.lock().has_heard_of_point {
             true => Err(FetchError::Wait("its link's coordinator has not told the recovery point".to_owned())),
             false => Ok(()),
-        }
-    }
-
-    /// Kafka before 3.1 may remove an old marker right after its records, and the producer's next marker would decide them
-    /// here. One response shows the log at one time, so that concerns only transactions which were open before it. With later
-    /// releases it concerns those from before this cursor, since another replica may have removed both long ago.
-    pub(super) fn note_old_transactions(&self, records: &[u8], now_ms: i64) {
-        let rules = &self.mirror.rules;
-        let begun_below = if rules.lacks_delete_horizons { self.end } else { self.first_end };
-        if !rules.is_compacted || self.mirror.replica.log().first_undecided_offset().is_none_or(|it| it >= begun_below)
-        {
-            return;
-        }
-
-        let mut expected = self.end;
-        let mut batches = Batches::new(records).map_while(Result::ok);
-        if batches.any(|batch| std::mem::replace(&mut expected, batch.next_offset()) < batch.base_offset()) {
-            let mut producers = self.mirror.replica.log().active_producers();
-            producers.retain(|(_, it)| it.last_timestamp.0 < now_ms.saturating_sub(rules.delete_retention_ms));
-            let first_offsets = producers.iter().filter_map(|(_, producer)| producer.txn_first_offset);
-            let first_offsets = first_offsets.filter(|offset| *offset < begun_below);
-            self.mirror.progress.lock().unconfirmed_transactions.extend(first_offsets);
-        }
-    }
-
-    pub fn unconfirmed_transaction(&self) -> Option<Offset> {
-        self.mirror.progress.lock().unconfirmed_transactions.last().copied()
-    }
-
-    /// Decides by the source's batches from [`Self::unconfirmed_transaction`] on. A marker stays as long as one of its records.
-    pub fn confirm_transaction(&self, parts: &[Bytes]) -> Result<(), FetchError> {
-        let first_offset = self.mirror.progress.lock().unconfirmed_transactions.pop();
-        let found = parts.first().and_then(|part| BatchView::parse(part).ok()).filter(|batch| batch.record_count() > 0);
-        match found.map(|batch| batch.base_offset()) == first_offset {
-            true => Ok(()),
-            false => Err(self.stop(
-                "has a transaction that the source has compacted away during the copy, perhaps with its abort marker",
-                true,
-            )),
         }
     }
 }

@@ -3,6 +3,7 @@
 mod appends;
 mod compaction;
 mod continuity;
+mod open_transactions;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use replication::partition::AppendError;
 
 pub(super) use self::compaction::ABSENCE_MS_MAX;
 pub(crate) use self::compaction::COMPACTED_LAG_MS_MIN;
+use self::open_transactions::HeldBatches;
 use super::mirror::Mirror;
 use crate::batch_reads;
 use crate::context::Context;
@@ -34,8 +36,6 @@ pub(super) struct Cursor {
     mirror: Arc<Mirror>,
     /// The mirror's log end offset.
     end: Offset,
-    /// What that was when this cursor was opened.
-    first_end: Offset,
     position: Position,
     /// The source's high watermark, once it has told it.
     source_end: Option<Offset>,
@@ -45,6 +45,7 @@ pub(super) struct Cursor {
     source_epoch: Option<LeaderEpoch>,
     /// Whether the mirror's last batch could not be compared. A source from a snapshot of its disks may have had another.
     is_last_batch_compacted: bool,
+    held: Option<HeldBatches>,
 }
 
 #[derive(Clone, Copy)]
@@ -87,12 +88,12 @@ impl Cursor {
         let mut cursor = Cursor {
             mirror,
             end: ends.log_end,
-            first_end: ends.log_end,
             position: Position::Following,
             source_end: None,
             empty_since: None,
             source_epoch,
             is_last_batch_compacted: false,
+            held: None,
         };
 
         if log.lacks_values_since() == Some(cursor.mirror.epoch) {
@@ -260,13 +261,8 @@ impl Cursor {
             _ => {}
         }
         self.position = Position::Following;
-        let size_bytes = self.append(context, records).await?;
-
-        // A session says no more about a partition until it has new records, so a gap at its end begins here.
         self.empty_since = None;
-        self.note_empty_fetch(context.now());
-        self.mirror.set_fetch_state(FetchState::Ok);
-        Ok(size_bytes)
+        self.append(context, records, self.end).await
     }
 
     fn receive_nothing(&mut self, now: Instant) {

@@ -10,12 +10,15 @@ use record::TopicPartition;
 
 use super::Fetcher;
 use crate::batch_reads;
-use crate::mirrors::cursor::FetchError;
+use crate::mirrors::cursor::{Cursor, FetchError};
 use crate::mirrors::mirror::SourceCompaction;
-use crate::mirrors::session::{Entry, Key, Partitions};
+use crate::mirrors::session::{BACK_PRESSURE_POLL, Entry, Key, Partitions};
 use crate::mirrors::start_check;
 use crate::source::offsets::{self, Bound, SourcePosition};
 use crate::source::{REQUEST_TIMEOUT, catalog};
+
+/// The source pauses the connection after each throttled read.
+const THROTTLED_READS_MAX: usize = 3;
 
 impl Fetcher {
     /// `in_doubt` are the partitions whose bounds at the source must decide how they go on.
@@ -28,7 +31,7 @@ impl Fetcher {
         self.resolve(connection, partitions, in_doubt).await?;
         self.probe_gaps(connection, partitions).await?;
         self.validate(connection, partitions).await?;
-        self.confirm_transactions(connection, partitions).await?;
+        self.append_held_batches(connection, partitions).await?;
         self.read_configs(partitions).await;
         Ok(())
     }
@@ -123,23 +126,27 @@ impl Fetcher {
         Ok(())
     }
 
-    async fn confirm_transactions(
-        &self,
-        connection: &Connection,
-        partitions: &mut Partitions,
-    ) -> Result<(), CallError> {
-        for key in std::mem::take(&mut partitions.with_unconfirmed_transactions) {
-            while let Some(Entry { cursor: Some(cursor), .. }) = partitions.entries.get(&key)
-                && let Some(from) = cursor.unconfirmed_transaction()
-            {
-                let position = partitions.position_of(&key);
-                let outcome =
-                    match batch_reads::fetch(connection, position, from.0, Extent::OneBatch, Duration::ZERO).await? {
-                        Ok(read) => cursor.confirm_transaction(&read.parts),
-                        Err(code) if code == ErrorCode::OffsetOutOfRange.code() => cursor.confirm_transaction(&[]),
-                        Err(code) => Err(FetchError::of_code(code)),
-                    };
-                outcome.unwrap_or_else(|error| self.handle_error(partitions, key.clone(), error));
+    async fn append_held_batches(&self, connection: &Connection, partitions: &mut Partitions) -> Result<(), CallError> {
+        for key in std::mem::take(&mut partitions.with_held_batches) {
+            let Some(Entry { target, cursor: Some(cursor), .. }) = partitions.entries.get_mut(&key) else { continue };
+            if !cursor.holds_batches() {
+                continue;
+            }
+
+            let position = SourcePosition { topic: &key.0, index: key.1, leader_epoch: target.leader_epoch };
+            let appended = match search_transactions(connection, position, cursor).await? {
+                Ok(()) => cursor.append_held(self.context()).await,
+                Err(error) => Err(error),
+            };
+            match appended {
+                Ok(size_bytes) => {
+                    self.count_mirrored(size_bytes as u64);
+                    let retry_at = self.context().now() + BACK_PRESSURE_POLL;
+                    partitions.delayed.extend(cursor.must_wait().then(|| (key.clone(), retry_at)));
+                    partitions.possible_gaps.extend(cursor.lacks_batches().then(|| key.clone()));
+                    partitions.changed.insert(key);
+                }
+                Err(error) => self.handle_error(partitions, key, error),
             }
         }
         Ok(())
@@ -168,4 +175,27 @@ impl Fetcher {
             }
         }
     }
+}
+
+/// A throttled read is repeated, since an error would have the held batches fetched again, which uses up the next quota too.
+async fn search_transactions(
+    connection: &Connection,
+    position: SourcePosition<'_>,
+    cursor: &mut Cursor,
+) -> Result<Result<(), FetchError>, CallError> {
+    let mut throttled_count = 0;
+    while let Some((from, extent)) = cursor.next_search() {
+        let noted = match batch_reads::fetch(connection, position, from.0, extent, Duration::ZERO).await? {
+            Ok(read) => cursor.note_search(&read.parts),
+            Err(code) if code == ErrorCode::ThrottlingQuotaExceeded.code() && throttled_count < THROTTLED_READS_MAX => {
+                throttled_count += 1;
+                continue;
+            }
+            Err(code) => Err(FetchError::of_code(code)),
+        };
+        if noted.is_err() {
+            return Ok(noted);
+        }
+    }
+    Ok(Ok(()))
 }

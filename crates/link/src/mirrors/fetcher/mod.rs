@@ -181,8 +181,8 @@ impl Fetcher {
                 if cursor.epoch_to_validate().is_some() {
                     partitions.unvalidated.insert(key.clone());
                 }
-                if cursor.unconfirmed_transaction().is_some() {
-                    partitions.with_unconfirmed_transactions.insert(key.clone());
+                if cursor.holds_batches() {
+                    partitions.with_held_batches.insert(key.clone());
                 }
                 let (has_moved, lacks_batches, must_wait) =
                     (cursor.fetch_offset() != from, cursor.lacks_batches(), cursor.must_wait());
@@ -204,10 +204,14 @@ impl Fetcher {
             }
         }
 
-        self.mirrors.mirrored_bytes.fetch_add(received_bytes, Ordering::Relaxed);
-        self.mirrors.rate.lock().record(received_bytes, context.now());
+        self.count_mirrored(received_bytes);
         partitions.responded_ms = sent_ms;
         in_doubt
+    }
+
+    fn count_mirrored(&self, size_bytes: u64) {
+        self.mirrors.mirrored_bytes.fetch_add(size_bytes, Ordering::Relaxed);
+        self.mirrors.rate.lock().record(size_bytes, self.context().now());
     }
 
     fn handle_error(&self, partitions: &mut Partitions, key: Key, error: FetchError) {

@@ -9,8 +9,9 @@ use crate::simulated::cluster::{Cluster, simulate};
 use crate::simulated::repair::damage;
 
 const VERIFY: &str = "ottla link verify dr --deep";
-const QUICK_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=100"];
-const EAGER_COMPACTION: &str = "--set cleanup.policy=compact --set segment.ms=100 --set min.cleanable.dirty.ratio=0";
+pub const QUICK_CLEANER: [&str; 1] = ["log.cleaner.backoff.ms=100"];
+pub const EAGER_COMPACTION: &str =
+    "--set cleanup.policy=compact --set segment.ms=100 --set min.cleanable.dirty.ratio=0";
 
 /// Follows the advice of health and of `verify`, which must lead to an equal mirror.
 async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &str, cause: &str) {
