@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use coordinator::runtime::Now;
 use coordinator::transaction::{
-    ID_BYTES, Partitions, Producer, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
-    TransactionResponse, TransactionShard,
+    ID_BYTES, Partitions, Producer, SharedProducerIds, Transaction, TransactionConfig, TransactionRecord,
+    TransactionRequest, TransactionResponse, TransactionShard,
 };
 use metadata::shared_configs::TRANSACTIONAL_ID_EXPIRATION;
-use metadata::{TRANSACTION_STATE_TOPIC, Update};
+use metadata::{Image, TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, ProducerId, Record, Timestamp};
 use replication::Replicas;
@@ -45,10 +45,12 @@ impl TransactionCoordinators {
         let writer = MarkerWriter::new(context.clone());
         let (env, around, of_shards) = (context.env.clone(), context.clone(), writer.clone());
         let (controller, of_machines) = (context.controller.clone(), config.clone());
-        let version = move || controller.image().features.level(TRANSACTION_VERSION).unwrap_or(0);
         let replicas = context.replicas.clone();
         let make = Box::new(move || {
-            let mut machine = TransactionShard::new(of_machines.clone(), version());
+            let image = controller.image();
+            let version = image.features.level(TRANSACTION_VERSION).unwrap_or(0);
+            let mut machine = TransactionShard::new(of_machines.clone(), version);
+            machine.set_shared_producer_ids(shared_producer_ids(&image));
             machine.hold_expiry(held_expiration(&replicas));
             machine
         });
@@ -75,13 +77,15 @@ impl TransactionCoordinators {
         }
     }
 
-    /// Applies a metadata update: the level of `transaction.version`, the hold on expiry, and leadership of
-    /// `__transaction_state`.
+    /// Applies a metadata update: the level of `transaction.version`, the hold on expiry, the links, and
+    /// leadership of `__transaction_state`.
     pub fn apply(&self, update: &Update) {
         let version = update.image.features.level(TRANSACTION_VERSION).unwrap_or(0);
         let held = held_expiration(&self.context.replicas);
+        let shared_ids = shared_producer_ids(&update.image);
         for shard in self.host.shards() {
             self.host.with(&shard, |machine, _, _| {
+                machine.set_shared_producer_ids(shared_ids);
                 machine.hold_expiry(held);
                 (machine.set_version(version), Vec::new())
             });
@@ -300,6 +304,14 @@ impl TransactionCoordinators {
 
 fn held_expiration(replicas: &Replicas) -> Option<Duration> {
     replicas.held_expiry(TRANSACTIONAL_ID_EXPIRATION).map(Duration::from_millis)
+}
+
+fn shared_producer_ids(image: &Image) -> SharedProducerIds {
+    let promoted = image.operations.links().filter(|(_, link)| link.expects_producers());
+    SharedProducerIds {
+        end: image.operations.shared_producer_ids_end().0,
+        promoted_link_since_ms: promoted.map(|(_, link)| link.since_ms).max(),
+    }
 }
 
 /// Supplies a new producer id, which the coordinator needs to abort a transaction on its own initiative.

@@ -78,6 +78,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
         has_listed_topics: false,
         has_promoted: false,
         local_producer_ids_end,
+        since_ms: draft.state.wall_ms,
         ..link
     });
     Ok(())

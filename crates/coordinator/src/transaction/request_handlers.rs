@@ -28,6 +28,14 @@ impl ProducerDecision {
 
 impl<T> Transactions<T> {
     pub fn decide(&mut self, request: TransactionRequest, handle: T, now: Now, step: &mut Step<Self>) {
+        let is_expired = |entry: &Transaction| self.shared_ids.has_expired(entry);
+        if self.shared_ids.promoted_link_since_ms.is_some()
+            && !matches!(request, TransactionRequest::InitProducerId { .. })
+            && self.find(request.transactional_id()).is_some_and(is_expired)
+        {
+            return step.respond(handle, request.refused(ErrorCode::InvalidProducerIdMapping));
+        }
+
         let answer = match request {
             TransactionRequest::AddPartitions { transactional_id, producer, partitions, version } => {
                 if self.can_hold(&transactional_id, producer, &partitions) {
@@ -82,6 +90,13 @@ impl<T> Transactions<T> {
                 true => ProducerDecision::Error(ErrorCode::ConcurrentTransactions),
                 false => ProducerDecision::NeedsProducerId,
             },
+            // A running producer that bumps its epoch keeps its id, so that it can retry this request.
+            _ if self.shared_ids.contains(entry.producer.id) && known.is_none()
+                || self.shared_ids.has_expired(&entry) =>
+            {
+                let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
+                self.begin(transactional_id, Transaction::new(id, timeout_ms, now_ms), step)
+            }
             _ if entry.is_exhausted() => {
                 if known_epoch.is_some_and(|epoch| epoch != entry.producer.epoch) {
                     return ProducerDecision::Error(ErrorCode::UnknownServerError); // Kafka throws an exception here.

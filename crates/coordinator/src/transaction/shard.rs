@@ -11,8 +11,8 @@ use record::{Offset, ProducerId};
 
 use super::state_machine::Transactions;
 use super::{
-    Partitions, Producer, ReplayError, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
-    TransactionResponse,
+    Partitions, Producer, ReplayError, SharedProducerIds, Transaction, TransactionConfig, TransactionRecord,
+    TransactionRequest, TransactionResponse,
 };
 use crate::shard_lifecycle::ShardState;
 
@@ -74,19 +74,22 @@ impl<T> TransactionShard<T> {
 
     /// Updates the finalized `transaction.version`.
     pub fn set_version(&mut self, version: i16) {
-        let transactions = match &mut self.state {
-            ShardState::Loading(transactions) => transactions,
-            ShardState::Active(runtime) => runtime.machine_mut(),
-            ShardState::Unloaded => return,
-        };
-        transactions.version = version;
+        self.configure(|transactions| transactions.version = version);
     }
 
     /// Keeps transactional ids for this time instead of `transactional.id.expiration.ms`. `None` ends that.
     pub fn hold_expiry(&mut self, expiration: Option<Duration>) {
+        self.configure(|transactions| transactions.held_expiration = expiration);
+    }
+
+    pub fn set_shared_producer_ids(&mut self, ids: SharedProducerIds) {
+        self.configure(|transactions| transactions.shared_ids = ids);
+    }
+
+    fn configure(&mut self, change: impl FnOnce(&mut Transactions<T>)) {
         match &mut self.state {
-            ShardState::Loading(transactions) => transactions.held_expiration = expiration,
-            ShardState::Active(runtime) => runtime.machine_mut().held_expiration = expiration,
+            ShardState::Loading(transactions) => change(transactions),
+            ShardState::Active(runtime) => change(runtime.machine_mut()),
             ShardState::Unloaded => {}
         }
     }

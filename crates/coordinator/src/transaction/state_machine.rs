@@ -10,12 +10,13 @@ use record::ProducerId;
 
 use super::expiration::Timer;
 use super::held_additions::Hold;
-use super::{Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
+use super::{SharedProducerIds, Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
 
 pub(crate) struct Transactions<T> {
     pub(super) config: Arc<TransactionConfig>,
     /// The finalized `transaction.version` of the cluster.
     pub version: i16,
+    pub(super) shared_ids: SharedProducerIds,
     pub(super) entries: BTreeMap<Arc<str>, Transaction>,
     pub(super) timers: Timers<Timer>,
     /// The transactional id after which an interrupted expiration scan continues.
@@ -77,6 +78,7 @@ impl<T> Transactions<T> {
         Transactions {
             config,
             version,
+            shared_ids: SharedProducerIds::default(),
             entries: BTreeMap::new(),
             timers: Timers::default(),
             expired_up_to: None,

@@ -104,6 +104,8 @@ pub struct Link {
     pub has_promoted: bool,
     /// The local producer ids below this one are older than the link, so the source may use them too.
     pub local_producer_ids_end: i64,
+    /// When the link was created or reversed.
+    pub since_ms: i64,
     /// Identifies the offsets that the last drill has saved.
     pub drill_id: i64,
     /// Whether the last demotion has taken the schema registry's topic from it.
@@ -330,6 +332,11 @@ pub enum GroupState {
 impl Link {
     pub fn is_atomic(&self) -> bool {
         self.source.as_ref().is_some_and(|source| source.is_atomic)
+    }
+
+    /// Whether the source's producers may come here.
+    pub fn expects_producers(&self) -> bool {
+        self.has_promoted || matches!(self.phase, Phase::FailingOver | Phase::FailingOverToLatest | Phase::Promoted)
     }
 
     pub fn is_fetching(&self) -> bool {

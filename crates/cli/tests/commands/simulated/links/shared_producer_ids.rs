@@ -1,6 +1,8 @@
 //! Tests that a batch is not taken for the retry of another producer's, which has got the same id in another cluster.
 use std::time::Duration;
 
+use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::{ErrorCode, Records};
@@ -151,4 +153,51 @@ fn the_producers_of_two_sources_may_share_an_id_here_and_at_the_standby() {
             assert_eq!(produce_again_after_trim(if fails_back { &east } else { &west }).await, REFUSAL);
         });
     }
+}
+
+/// Returns the producer id and epoch.
+async fn init_transactions(cluster: &Cluster, id: &str) -> (i64, i16) {
+    let connection = cluster.session().client().any().await.unwrap();
+    let lookup = FindCoordinatorRequest { key: id.to_owned(), key_type: 1, ..Default::default() };
+    connection.call_within(&lookup, 1..=3, TIMEOUT).await.unwrap();
+    cluster.sleep(2).await;
+
+    let transactional_id = Some(id.to_owned());
+    let request = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 600_000, ..Default::default() };
+    let response = connection.call_within(&request, 0..=2, TIMEOUT).await.unwrap();
+    assert_eq!(response.error_code, 0);
+    (response.producer_id, response.producer_epoch)
+}
+
+async fn begin_transaction(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16)) -> i16 {
+    let (transactional_id, group_id) = (id.to_owned(), "local".to_owned());
+    let request =
+        AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id, ..Default::default() };
+    let connection = cluster.session().client().any().await.unwrap();
+    connection.call_within(&request, 0..=3, TIMEOUT).await.unwrap().error_code
+}
+
+#[test]
+fn a_moved_transactional_producer_is_not_taken_for_an_earlier_local_one_with_the_same_id() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        let tried = init_transactions(&west, "tried").await;
+        let running = init_transactions(&west, "running").await;
+        let restarted = init_transactions(&west, "restarted").await;
+        assert_eq!(init_transactions(&east, "tried").await, tried);
+
+        west.create_link().await;
+        assert_eq!(begin_transaction(&west, "running", running).await, 0);
+        assert!(init_transactions(&west, "restarted").await.0 > 1 << 48);
+        west.ok("link failover dr").await;
+
+        let unknown = ErrorCode::InvalidProducerIdMapping.code();
+        assert_eq!(begin_transaction(&west, "tried", tried).await, unknown);
+        assert_eq!(begin_transaction(&west, "restarted", restarted).await, unknown);
+        assert_eq!(begin_transaction(&west, "running", running).await, 0);
+
+        let again = init_transactions(&west, "tried").await;
+        assert!(again.0 > 1 << 48);
+        assert_eq!(begin_transaction(&west, "tried", again).await, 0);
+    });
 }
