@@ -1,6 +1,6 @@
 //! Compares the last committed value of each key in a compacted mirror and its source, whose batches differ because each
 //! side compacts by itself. A partition with many keys is read several times, for one range of key hashes each.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use private_api::links::{Extent, KeyDigest, Side};
@@ -18,12 +18,20 @@ const SIDES: [Side; 2] = [Side::Mirror, Side::Source];
 pub(super) struct KeyComparison {
     pub key_count: u64,
     pub different_count: u64,
+    /// The keys that differ, and that the source has written again in records which the mirror lacks. Its compaction may be
+    /// the cause.
+    pub undecided_count: u64,
     /// The offset of a record whose key has another value on the other side.
     pub example_offset: Option<i64>,
 }
 
-/// `offsets` must end at or below the last stable offsets of both sides.
-pub(super) async fn compare(reader: &mut MirrorReader<'_>, offsets: Range<i64>) -> Result<KeyComparison, Error> {
+/// `offsets` must end at or below the last stable offsets of both sides. With `waits` the mirror gets the session's timeout
+/// to copy the records that decide a key.
+pub(super) async fn compare(
+    reader: &mut MirrorReader<'_>,
+    offsets: Range<i64>,
+    waits: bool,
+) -> Result<KeyComparison, Error> {
     let mut comparison = KeyComparison::default();
     let mut first_hash = Some(0);
     while let Some(first) = first_hash {
@@ -36,7 +44,7 @@ pub(super) async fn compare(reader: &mut MirrorReader<'_>, offsets: Range<i64>) 
         first_hash = values.hashes.end().checked_add(1);
 
         let mut different = values.into_differences();
-        excuse_rewritten(reader, offsets.end, &mut different).await?;
+        comparison.undecided_count += excuse_rewritten(reader, offsets.end, waits, &mut different).await?;
         comparison.different_count += different.len() as u64;
         comparison.example_offset = comparison.example_offset.or(different.into_values().min());
     }
@@ -44,23 +52,44 @@ pub(super) async fn compare(reader: &mut MirrorReader<'_>, offsets: Range<i64>) 
 }
 
 /// Removes the keys that have a record from the offset `from` on, for which compaction may have removed the earlier ones.
+/// Returns how many of those only the source has written again, which leaves open whether the mirror is right.
 async fn excuse_rewritten(
     reader: &mut MirrorReader<'_>,
     from: i64,
+    waits: bool,
     different: &mut BTreeMap<u64, i64>,
-) -> Result<(), Error> {
-    let mut read_ends = [from; 2];
+) -> Result<u64, Error> {
+    let (mut mirror_end, mut source_end) = (from, from);
+    let mut undecided = BTreeSet::new();
     for _ in 0..TAIL_READS_MAX {
-        for (side, read_end) in SIDES.into_iter().zip(&mut read_ends) {
-            if different.is_empty() {
-                return Ok(());
-            }
-            let end = reader.read_offsets(side).await?.last_stable_offset.max(*read_end);
-            read_keys(reader, side, *read_end..end, &mut |(_, hash, _)| _ = different.remove(&hash)).await?;
-            *read_end = end;
+        if different.is_empty() {
+            break;
+        }
+        let on_key = &mut |hash| undecided.extend(different.remove(&hash).map(|_| hash));
+        source_end = read_tail(reader, Side::Source, source_end, on_key).await?;
+        let on_key = &mut |hash| _ = (different.remove(&hash), undecided.remove(&hash));
+        mirror_end = read_tail(reader, Side::Mirror, mirror_end, on_key).await?;
+    }
+
+    if waits {
+        let (session, deadline) = (reader.session, reader.session.deadline());
+        while !undecided.is_empty() && session.backoff(deadline).await {
+            mirror_end = read_tail(reader, Side::Mirror, mirror_end, &mut |hash| _ = undecided.remove(&hash)).await?;
         }
     }
-    Ok(())
+    Ok(undecided.len() as u64)
+}
+
+/// Reads the key hashes up to the last stable offset, which it returns.
+async fn read_tail(
+    reader: &mut MirrorReader<'_>,
+    side: Side,
+    from: i64,
+    on_hash: &mut (dyn FnMut(u64) + Send),
+) -> Result<i64, Error> {
+    let end = reader.read_offsets(side).await?.last_stable_offset.max(from);
+    read_keys(reader, side, from..end, &mut |(_, hash, _)| on_hash(hash)).await?;
+    Ok(end)
 }
 
 /// Returns the highest log start offset that it has seen.

@@ -9,7 +9,7 @@ use crate::{Error, Session, inspect, partition_name};
 const NO_OFFSET: i64 = -1;
 
 pub(super) struct MirrorReader<'a> {
-    session: &'a Session,
+    pub session: &'a Session,
     partition: TopicPartition,
     leader: i32,
 }

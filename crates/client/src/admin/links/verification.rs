@@ -298,9 +298,12 @@ impl Verification {
     async fn compare_keys(&mut self, session: &Session, target: &Target<'_>, offsets: Range<i64>) {
         let name = target.name();
         let mut reader = MirrorReader::new(session, &target.topic.name, target.index);
-        match key_comparison::compare(&mut reader, offsets).await {
+        let waits = target.topic.needs_verification.is_some() && target.topic.linked.state.is_fetched();
+        match key_comparison::compare(&mut reader, offsets, waits).await {
             Ok(compared) => {
                 self.keys += compared.key_count;
+                self.note_undecided(target, compared.undecided_count);
+
                 let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
                 if let Some(offset) = compared.example_offset {
                     let remedy = match target.topic.linked.state.is_fetched() {
@@ -317,6 +320,29 @@ impl Verification {
                 }
             }
             Err(error) => self.errors.push(format!("The keys of {name} cannot be read: {error}.")),
+        }
+    }
+
+    /// Only a mirror that needs a verification can have missed a tombstone.
+    fn note_undecided(&mut self, target: &Target<'_>, count: u64) {
+        if count == 0 {
+            return;
+        }
+
+        let (name, TopicStatus { linked, needs_verification, .. }) = (target.name(), target.topic);
+        let text = format!(
+            "In {name} the last value differs for {count} of the keys, which the source has written again in records that \
+             were not mirrored."
+        );
+        if linked.has_failed_over_unverified() {
+            self.add_difference(
+                target,
+                format!("{text} If the source is right, produce its values or tombstones here."),
+            );
+        } else if needs_verification.is_some() {
+            self.errors.push(format!("{text} Run the command again when the link copies."));
+        } else {
+            self.not_compared.push(text);
         }
     }
 

@@ -281,3 +281,28 @@ fn a_failover_to_a_mirror_with_offsets_that_were_given_up_stays_in_health() {
         west.expect("link reverse dr", 0, "before a verification").await;
     });
 }
+
+#[test]
+fn a_later_record_that_only_the_source_has_does_not_excuse_a_wrong_key() {
+    for fails_over in [false, true] {
+        with_sites(1, &QUICK_CLEANER, async move |east, west| {
+            miss_tombstone(&east, &west).await;
+            west.catch_up().await;
+            west.ok("link pause dr").await;
+            east.write("prices", 0, "a=2").await;
+            if fails_over {
+                west.ok("link failover dr").await;
+            }
+
+            let outcome = west.run("link verify dr --deep").await;
+            let output = outcome.out + &outcome.err;
+            assert!(outcome.code != 0 && output.contains("in records that were not mirrored"), "{output}");
+            west.until_finding("link-incomplete", &["prices", VERIFY]).await;
+
+            if !fails_over {
+                west.ok("link resume dr").await;
+                west.ok("link verify dr --deep").await;
+            }
+        });
+    }
+}
