@@ -184,3 +184,21 @@ fn the_retry_of_a_mirrored_batch_is_a_duplicate_but_the_batch_of_a_local_produce
     assert_eq!(produce(&log, &local), Ok(Offset(1)));
     assert_eq!(produce(&log, &local), Ok(Offset(1)), "its own retry is a duplicate");
 }
+
+#[test]
+fn a_mirrored_batch_of_a_shared_id_stays_a_duplicate_after_the_batches_that_were_sent_behind_it() {
+    let test = Harness::new(settings());
+    for is_next_refused in [false, true] {
+        let producer = SHARED_IDS_END - 1;
+        let log = promoted(&test, producer, is_next_refused);
+        let (mirrored, next) = (idempotent_batch(0, producer, 5), idempotent_batch(1, producer, 6));
+        if is_next_refused {
+            log.note_refused(&checked(&mirrored).producer.unwrap());
+        }
+
+        assert_eq!(produce(&log, &next).is_err(), is_next_refused);
+        assert_eq!(produce(&log, &mirrored), Ok(Offset(0)));
+        assert_eq!(produce(&log, &next), Ok(Offset(1)));
+        assert_eq!(log.ends().log_end, Offset(2));
+    }
+}

@@ -77,7 +77,7 @@ impl Log {
         }
         let sequences_start = match &batch.producer {
             Some(producer) if !state.is_mirrored_retry(producer, batch) => {
-                state.forget_foreign_producer(producer.id);
+                state.forget_foreign_producer(producer);
                 state.sequences_start(producer.id)
             }
             _ => Offset::ZERO,

@@ -285,10 +285,12 @@ impl LogState {
     }
 
     /// Forgets the epochs of such a producer, unless it has written since the promotion. Only a leader validates, so
-    /// followers may keep them.
-    pub(super) fn forget_foreign_producer(&mut self, id: ProducerId) {
-        if let Some(end) = self.may_share_id(id).then(|| self.promotion_offset()).flatten() {
-            self.producers.forget_below(id, end);
+    /// followers may keep them. An idempotent producer in the same epoch may still retry its mirrored batches, so those stay.
+    pub(super) fn forget_foreign_producer(&mut self, batch: &ProducerBatch) {
+        let Some(end) = self.may_share_id(batch.id).then(|| self.promotion_offset()).flatten() else { return };
+        let has_same_epoch = self.producers.producer(batch.id).is_some_and(|entry| entry.epoch == batch.epoch);
+        if batch.transactional || !has_same_epoch {
+            self.producers.forget_below(batch.id, end);
         }
     }
 }

@@ -146,7 +146,7 @@ impl Log {
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, ProducerError> {
         let mut state = self.state();
-        state.forget_foreign_producer(batch.id);
+        state.forget_foreign_producer(batch);
         state.producers.check_epoch(batch, state.ends().log_end)?;
         if state.producers.has_open_transaction(batch.id, batch.epoch) {
             return Ok(None);
