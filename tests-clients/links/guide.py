@@ -38,13 +38,13 @@ class Guide:
         """`addresses` has the real address of each one that the page names."""
         self.page, self.cluster, self.addresses = page, cluster, addresses
 
-    def follow(self, heading: str, actions: dict[str, Callable[[Step], object]] | None = None) -> None:
+    def follow(self, heading: str, actions: dict[str, Callable[[Step], object]] | None = None, last_step: int | None = None) -> None:
         """Does the steps of a section. Each action is done in the step that has its words, before that step's commands."""
         section, left = Section(self.page, heading), dict(actions or {})
         steps = [Step(text) for text in re.findall(r"^\d+\. (.*?)(?=^\S|\Z)", section.text, re.MULTILINE | re.DOTALL)]
         expect(steps, f"{section.name} has no numbered steps")
 
-        for number, step in enumerate(steps, 1):
+        for number, step in enumerate(steps[:last_step], 1):
             own = [left.pop(words) for words in list(left) if step.has(words)]
             commands = [line for block in step.blocks("sh") for line in block.splitlines()]
             expect(own or commands, f"the test does nothing for step {number} of {section.name}")

@@ -10,12 +10,14 @@
 import re
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations", "takeover")]
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import ConfigResource
+from firewall import Firewall
 from forwarder import Forwarder
 from guide import Guide, Step, directory_of
 from kafka_nodes import KafkaCluster, expect, expect_equal, run, wait_until
@@ -47,10 +49,17 @@ def writes_of(number: int) -> list[Write]:
     return [*letters, ("latest", key % PARTITIONS, str(key), None if number % TOMBSTONE_EVERY == 0 else str(number))]
 
 
+def reject(step: Step, firewall: Firewall) -> None:
+    [seconds] = re.findall(r"Wait (\d+) s", step.text)
+    time.sleep(int(seconds))
+    firewall.close()
+
+
 class Migration:
-    def __init__(self, kafka: KafkaCluster, release: str, has_zookeeper: bool) -> None:
+    def __init__(self, kafka: KafkaCluster, release: str, has_zookeeper: bool, has_consumers: bool = True) -> None:
         self.kafka, self.source = kafka, SourceKafka(kafka, release, has_zookeeper)
         self.ottla = kafka.another("ottla")
+        self.ottla_firewall = Firewall(self.ottla, "PLAINTEXT")
         self.guide = Guide("link-migration.md", kafka, {"kafka-1:9092": kafka[1].address, "ottla-1:9092": self.ottla[1].address})
         self.name = Forwarder(kafka, f"{kafka.host(NAME_HOST)}:21092", self.source.firewall.address)
 
@@ -63,7 +72,7 @@ class Migration:
         commit_offsets(kafka, "billing", "orders", [ORDERS_DELETED] * PARTITIONS)
         commit_offsets(kafka, "dormant", "letters", [0] * PARTITIONS)
 
-        self.clients = RunningClients(kafka, self.name.address, has_consumer_protocol=not has_zookeeper)
+        self.clients = RunningClients(kafka, self.name.address, has_consumer_protocol=not has_zookeeper, has_consumers=has_consumers)
         self.transactions = TransactionalWriter(kafka, self.name.address, writes_of)
         self.transactions.start()
 
@@ -128,19 +137,40 @@ class Migration:
         self.wait_for_progress()
         self.wait_until_mirrored()
 
-    def move_all_clients(self) -> None:
-        def reject(step: Step) -> None:
-            [seconds] = re.findall(r"Wait (\d+) s", step.text)
-            time.sleep(int(seconds))
-            self.source.firewall.close()
+    def steps_before_the_promotion(self) -> dict[str, Callable[[Step], object]]:
+        return {
+            "Stop the transactional producers": lambda _: self.transactions.stop(),
+            "Point the bootstrap name at Ottla": lambda _: setattr(self.name, "target", self.ottla_firewall.address),
+            "a firewall that drops": lambda _: self.source.firewall.drop(),
+            "make the firewall reject": lambda step: reject(step, self.source.firewall),
+        }
 
+    def go_back_to_kafka(self) -> None:
+        def open_kafka(_: Step) -> None:
+            self.source.firewall.open()
+            self.name.target = self.source.firewall.address
+
+        def open_ottla(_: Step) -> None:
+            self.wait_for_progress()
+            self.ottla_firewall.open()
+
+        self.guide.follow("Move all clients", self.steps_before_the_promotion(), last_step=4)
+        wait_until(lambda: "producers wait" in self.guide.run("ottla link status old -b ottla-1:9092"), "a producer waits at Ottla")
+
+        self.guide.follow("Go back to Kafka", {
+            "Stop the consumers": lambda _: expect_equal(self.clients.consumers, [], "the running consumers"),
+            "Open Kafka's firewall": open_kafka,
+            "a firewall that drops": lambda _: self.ottla_firewall.drop(),
+            "make the firewall reject": lambda step: reject(step, self.ottla_firewall),
+            "Start the transactional producers": lambda _: self.transactions.start(),
+            "open Ottla's firewall": open_ottla,
+        })
+        self.wait_until_mirrored()
+
+    def move_all_clients(self) -> None:
         dormant = end_offsets(self.kafka, "letters")
         commit_offsets(self.kafka, "dormant", "letters", dormant)
-        self.guide.follow("Move all clients", {
-            "Stop the transactional producers": lambda _: self.transactions.stop(),
-            "Point the bootstrap name at Ottla": lambda _: setattr(self.name, "target", self.ottla[1].address),
-            "a firewall that drops": lambda _: self.source.firewall.drop(),
-            "make the firewall reject": reject,
+        self.guide.follow("Move all clients", self.steps_before_the_promotion() | {
             "Start the transactional producers": lambda _: self.transactions.start(),
         })
         self.wait_for_progress()
@@ -199,5 +229,17 @@ def running_clients_move_from_kafka_2_8_with_zookeeper(kafka: KafkaCluster) -> N
     migrate(kafka, "2.8", has_zookeeper=True)
 
 
+def running_producers_go_back_to_kafka_4_4_and_move_later(kafka: KafkaCluster) -> None:
+    migration = Migration(kafka, "4.4", has_zookeeper=False, has_consumers=False)
+    migration.copy()
+    migration.elect_leaders_at_the_source()
+    migration.go_back_to_kafka()
+    migration.move_all_clients()
+    migration.compare_with_kafka()
+    migration.finish()
+    migration.judge()
+
+
 if __name__ == "__main__":
-    run(running_clients_move_from_kafka_4_4, running_clients_move_from_kafka_2_8_with_zookeeper)
+    run(running_clients_move_from_kafka_4_4, running_clients_move_from_kafka_2_8_with_zookeeper,
+        running_producers_go_back_to_kafka_4_4_and_move_later, side_by_side=1)

@@ -44,7 +44,7 @@ def java(class_path: str, main_class: str) -> list[str]:
 
 
 class RunningClients:
-    def __init__(self, cluster: Cluster, bootstrap: str, has_consumer_protocol: bool = True) -> None:
+    def __init__(self, cluster: Cluster, bootstrap: str, has_consumer_protocol: bool = True, has_consumers: bool = True) -> None:
         self.cluster, self.bootstrap = cluster, bootstrap
         self.lock = threading.Lock()
         # What each client has written or read, by its name and the partition.
@@ -55,8 +55,8 @@ class RunningClients:
         self.ended: set[str] = set()
         self.processes: list[subprocess.Popen[str]] = []
 
-        kinds = ["producer", "assigned", "classic"]
-        newer = ["consumer"] if has_consumer_protocol else []
+        kinds = ["producer", "assigned", "classic"] if has_consumers else ["producer"]
+        newer = ["consumer"] if has_consumers and has_consumer_protocol else []
         self.start("java", java(CACHE.with_moving_clients(), "MovingClients"), kinds + newer)
         self.start("librdkafka", [sys.executable, str(HERE / "links/moving_clients.py")], kinds + newer)
         self.start("franz-go", [str(CACHE.with_go_program("moving"))], kinds)

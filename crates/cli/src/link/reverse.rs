@@ -38,7 +38,7 @@ pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDi
     let demotion = demote(session, demoted.map(|link| link.settings), &side.settings, dialog).await?;
 
     let local = links::stored(session, name).await?;
-    let plan = reversal::plan(session, local.as_ref(), &side, demotion).await?;
+    let plan = reversal::plan(session, name, local.as_ref(), &side, demotion).await?;
     show_plan(&plan, dialog)?;
 
     let undo = format!("the former source stays demoted; `ottla link demote {name} --undo` opens it again");

@@ -36,6 +36,7 @@ pub async fn describe_promoted_side(session: &Session, name: &str) -> Result<Pro
 /// `local` is this cluster's link. The transactions that a demotion aborts are awaited, since their markers take offsets.
 pub async fn plan(
     session: &Session,
+    link: &str,
     local: Option<&LinkStatus>,
     side: &PromotedSide,
     demotion: Demotion,
@@ -125,7 +126,7 @@ pub async fn plan(
     let unverified = topics.iter().filter(|topic| promoted[topic.name.as_str()].is_unverified).map(|Topic { name, .. }| {
         format!(
             "The other cluster has failed {name} over before a verification, so it may lack records or still have deleted \
-             keys. Run `ottla link verify NAME --deep` there first: the reversal may replace the copy that shows this."
+             keys. Run `ottla link verify {link} --deep` there first: the reversal may replace the copy that shows this."
         )
     });
     let what = if side.settings.copies_acls { "The topic configs and the ACLs" } else { "The topic configs" };

@@ -26,6 +26,7 @@ const SAMPLES: i64 = 8;
 const READER_ERRORS_MAX: usize = 3;
 /// How many verified topics one request names.
 const NOTED_TOPICS_MAX: usize = 100;
+const PROMOTED_KEYS_REMEDY: &str = "If the source is right, and they were not deleted here since the promotion, produce its values or tombstones here.";
 
 #[derive(Default, Serialize)]
 pub struct Verification {
@@ -245,22 +246,22 @@ impl Verification {
             compacted_count += compacted;
 
             if let Some(offset) = different_at {
-                let (link, topic) = (&target.topic.linked.link, &target.topic.name);
-                let remedy = format!(" If the source is right, run `ottla link repair {link} {topic} --copy-again`.");
-                let remedy = if target.topic.linked.state.is_fetched() { &remedy } else { "" };
-                self.add_difference(
-                    target,
-                    format!("{name} has another batch than its source at offset {offset}.{remedy}"),
-                );
+                let remedy = target.remedy().unwrap_or_default();
+                let text = format!("{name} has another batch than its source at offset {offset}. {remedy}");
+                self.add_difference(target, text.trim_end().to_owned());
                 return Ok(None);
             }
             if let Some(Range { start, end }) = unread {
-                self.not_compared.push(format!("One side has returned no batch of {name} from {start} to {end}."));
+                // Only a compacted log can end with a gap. Another may have had no response from its bucket.
+                let is_needed = target.topic.needs_verification.is_some() && !mirror.is_compacted;
+                let list = if is_needed { &mut self.errors } else { &mut self.not_compared };
+                list.push(format!("One side has returned no batch of {name} from {start} to {end}."));
             }
             from = if is_deep { next_offset } else { next_sample(&offsets, next_offset) };
         }
 
-        let compares_keys = is_deep && mirror.is_compacted;
+        // The topic may have been compacted under an earlier cleanup policy.
+        let compares_keys = is_deep && (mirror.is_compacted || compacted_count > 0);
         if compacted_count > 0 && !compares_keys {
             self.not_compared
                 .push(format!("Compaction has changed {compacted_count} of the batches read from {name}."));
@@ -304,15 +305,9 @@ impl Verification {
                 self.keys += compared.key_count;
                 self.note_undecided(target, compared.undecided_count);
 
-                let (count, link, topic) = (compared.different_count, &target.topic.linked.link, &target.topic.name);
                 if let Some(offset) = compared.example_offset {
-                    let remedy = match target.topic.linked.state.is_fetched() {
-                        true => format!(
-                            "If the source is right, run `ottla link repair {link} {topic} --copy-again`. If it has given up \
-                             offsets, or was failed over before a verification, produce the right values or tombstones there first."
-                        ),
-                        false => "If the source is right, produce its values or tombstones here.".to_owned(),
-                    };
+                    let count = compared.different_count;
+                    let remedy = target.remedy().unwrap_or_else(|| PROMOTED_KEYS_REMEDY.to_owned());
                     let text = format!(
                         "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. {remedy}"
                     );
@@ -335,10 +330,7 @@ impl Verification {
              were not mirrored."
         );
         if linked.has_failed_over_unverified() {
-            self.add_difference(
-                target,
-                format!("{text} If the source is right, produce its values or tombstones here."),
-            );
+            self.add_difference(target, format!("{text} {PROMOTED_KEYS_REMEDY}"));
         } else if needs_verification.is_some() {
             self.errors.push(format!("{text} Run the command again when the link copies."));
         } else {
@@ -393,6 +385,22 @@ impl Verification {
 impl Target<'_> {
     fn name(&self) -> String {
         format!("{}/{}", self.topic.name, self.index)
+    }
+
+    /// What to do about a difference in a topic that is not promoted.
+    fn remedy(&self) -> Option<String> {
+        let (link, topic) = (&self.topic.linked.link, &self.topic.name);
+        let repair = format!(
+            "If the source is right, run `ottla link repair {link} {topic} --copy-again`. If it has given up offsets, or was \
+             failed over before a verification, this mirror may be the only good copy: fail over to it, or produce the right \
+             values or tombstones there first."
+        );
+
+        match self.topic.linked.state {
+            TopicState::Promoted => None,
+            TopicState::Drill => Some(format!("Stop the drill. {repair}")),
+            _ => Some(repair),
+        }
     }
 }
 

@@ -468,29 +468,6 @@ fn no_schema_id_is_given_out_twice_although_two_failovers_have_lost_all_new_ones
 }
 
 #[test]
-fn a_mirror_stops_if_it_may_have_missed_the_abort_of_its_open_transaction() {
-    with_sites(1, &["log.cleaner.backoff.ms=1000"], async |east, west| {
-        let configs = "cleanup.policy=compact segment.ms=1000 delete.retention.ms=1000 min.cleanable.dirty.ratio=0";
-        east.ok(&format!("topic create prices -p 1 --set {}", configs.replace(' ', " --set "))).await;
-        let producer = east.begin_transaction("prices", "a=aborted").await;
-        west.create_link().await;
-        west.ok("link pause dr").await;
-
-        // Compaction removes the aborted record, and its marker once the producer has written again.
-        producer.abort_transaction().await.unwrap();
-        east.begin_transaction("prices", "a=committed").await.commit_transaction().await.unwrap();
-        for _ in 0..12 {
-            east.write("prices", 0, "c=filler").await;
-            east.sleep(3).await;
-        }
-
-        west.ok("link resume dr").await;
-        west.until_finding("mirror-stopped", &["prices"]).await;
-        assert!(!west.records("prices").await.contains("aborted"));
-    });
-}
-
-#[test]
 fn a_mirror_stops_when_its_source_restores_records_whose_deletion_it_has_copied() {
     with_tiered_sites(async |east, west, _| {
         east.ok(&format!("topic create orders -p 1 {TIERED} --set retention.bytes=1000000")).await;

@@ -54,9 +54,9 @@ async fn purge(source: &Cluster) {
 async fn purge_quickly(source: &Cluster) {
     source.ok("config set topic prices delete.retention.ms=1 --yes").await;
     source.write("prices", 0, "a=").await;
-    for _ in 0..3 {
+    for key in 0..3 {
         source.sleep(1).await;
-        source.write("prices", 0, "z=1").await;
+        source.write("prices", 0, &format!("{key}=1")).await;
     }
 
     source.ok("config set topic prices delete.retention.ms=86400000 --yes").await;
@@ -251,7 +251,7 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
         west.ok("link failover dr").await;
         west.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
 
-        east.expect("link reverse dr --dry-run", 0, "--deep` there first").await;
+        east.expect("link reverse dr --dry-run", 0, "verify dr --deep` there first").await;
         west.expect("link verify dr --deep", 1, "prices").await;
 
         east.expect("link reverse dr", 0, "before a verification").await;
@@ -305,4 +305,21 @@ fn a_later_record_that_only_the_source_has_does_not_excuse_a_wrong_key() {
             }
         });
     }
+}
+
+#[test]
+fn keys_are_compared_although_the_topic_is_no_longer_compacted() {
+    with_sites(1, &QUICK_CLEANER, async |source, standby| {
+        source.ok(&format!("topic create prices -p 1 {EAGER_COMPACTION}")).await;
+        source.write("prices", 0, "a=1,b=1").await;
+        standby.create_link().await;
+
+        standby.ok("link pause dr").await;
+        purge_quickly(&source).await;
+        source.ok("config set topic prices cleanup.policy=delete --yes").await;
+        standby.ok("link resume dr").await;
+        standby.sleep(30).await;
+
+        standby.expect("link verify dr --deep", 1, "the last value differs for 1 of the keys").await;
+    });
 }
