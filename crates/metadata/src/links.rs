@@ -26,6 +26,7 @@ const TRUNCATED: &str = "link.truncated.";
 const DIVERGENCES: &str = "link.divergences.";
 const REPAIRED: &str = "link.repaired.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
+const PROMOTED_SINCE: &str = "link.promoted-since";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
 const SHARED_PRODUCER_IDS: &str = "link.shared-producer-ids";
@@ -143,6 +144,11 @@ impl OperationState {
     /// Below this id, two producers may have got the same one in different clusters, and have come here over links.
     pub fn shared_producer_ids_end(&self) -> ProducerId {
         ProducerId(self.get(SHARED_PRODUCER_IDS).and_then(|end| end.parse().ok()).unwrap_or(0))
+    }
+
+    /// When the newest link that has promoted something was created or reversed.
+    pub fn promoted_link_since_ms(&self) -> Option<i64> {
+        self.get(PROMOTED_SINCE)?.parse().ok()
     }
 
     pub fn producer_ids_end_before_links(&self) -> ProducerId {
@@ -301,6 +307,10 @@ fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<
 
 pub fn retention_start_record(start_ms: i64) -> ConfigRecord {
     json_record(RETENTION_START, Some(&start_ms))
+}
+
+pub fn promoted_since_record(since_ms: i64) -> ConfigRecord {
+    json_record(PROMOTED_SINCE, Some(&since_ms))
 }
 
 pub fn shared_producer_ids_record(end: ProducerId) -> ConfigRecord {

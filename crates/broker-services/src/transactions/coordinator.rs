@@ -10,6 +10,7 @@ use coordinator::transaction::{
 };
 use metadata::shared_configs::TRANSACTIONAL_ID_EXPIRATION;
 use metadata::{Image, TRANSACTION_STATE_TOPIC, Update};
+use private_api::links::TopicState;
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, ProducerId, Record, Timestamp};
 use replication::Replicas;
@@ -126,6 +127,12 @@ impl TransactionCoordinators {
             let is_empty = request.transactional_id().is_empty();
             return request.refused(if is_empty { ErrorCode::InvalidRequest } else { ErrorCode::NotCoordinator });
         };
+        if let TransactionRequest::AddPartitions { producer, partitions, .. } = &request
+            && must_await_promotion(&self.context.controller.image(), *producer, partitions)
+        {
+            return request.refused(ErrorCode::ConcurrentTransactions);
+        }
+
         loop {
             let pass = match request {
                 TransactionRequest::EndTransaction { commits: true, .. } => {
@@ -307,11 +314,19 @@ fn held_expiration(replicas: &Replicas) -> Option<Duration> {
 }
 
 fn shared_producer_ids(image: &Image) -> SharedProducerIds {
-    let promoted = image.operations.links().filter(|(_, link)| link.expects_producers());
     SharedProducerIds {
         end: image.operations.shared_producer_ids_end().0,
-        promoted_link_since_ms: promoted.map(|(_, link)| link.since_ms).max(),
+        promoted_link_since_ms: image.operations.promoted_link_since_ms(),
     }
+}
+
+/// A producer that comes from a link's source before the promotion must not renew a local transactional id with its id.
+fn must_await_promotion(image: &Image, producer: Producer, partitions: &Partitions) -> bool {
+    let is_closed = |topic: &String| {
+        let linked = image.linked_topic_by_name(topic);
+        linked.is_some_and(|(_, linked)| !matches!(linked.state, TopicState::Drill | TopicState::Promoted))
+    };
+    producer.id < image.operations.shared_producer_ids_end() && partitions.keys().any(is_closed)
 }
 
 /// Supplies a new producer id, which the coordinator needs to abort a transaction on its own initiative.

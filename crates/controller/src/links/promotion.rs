@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Topic;
+use metadata::links::promoted_since_record;
 use planted_bugs::planted;
 use private_api::links::{
     GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, REVERSAL_EPOCH_GAP, TopicState, TopicVersion,
@@ -49,8 +50,16 @@ pub(super) fn promote(
     if link.settings.copies_acls && has_promoted && !link.has_promoted && !is_whole {
         draft.warnings.push("From now on the link copies no ACLs. Make each change in both clusters.".to_owned());
     }
+    expect_producers(draft, &link);
     draft.set_link(Link { phase, has_promoted, ..link });
     Ok(())
+}
+
+/// Keeps the transaction coordinators from taking the source's producers for earlier local ones.
+fn expect_producers(draft: &mut ChangeDraft<'_>, link: &Link) {
+    if draft.image().operations.promoted_link_since_ms() < Some(link.since_ms) {
+        draft.records.push(promoted_since_record(link.since_ms));
+    }
 }
 
 fn open_topic(
@@ -101,6 +110,8 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
         (Phase::FailingOver | Phase::FailingOverToLatest | Phase::Promoted, _) => return Ok(()),
         _ => return Err(draft.wrong_phase(&link, "fail over")),
     };
+
+    expect_producers(draft, &link);
 
     // This needs no coordinator, and waits for no partition that cannot apply its truncation.
     if keeps_latest {

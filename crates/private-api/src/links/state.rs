@@ -334,11 +334,6 @@ impl Link {
         self.source.as_ref().is_some_and(|source| source.is_atomic)
     }
 
-    /// Whether the source's producers may come here.
-    pub fn expects_producers(&self) -> bool {
-        self.has_promoted || matches!(self.phase, Phase::FailingOver | Phase::FailingOverToLatest | Phase::Promoted)
-    }
-
     pub fn is_fetching(&self) -> bool {
         self.phase == Phase::Mirroring && !self.is_paused
     }

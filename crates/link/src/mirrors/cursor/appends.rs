@@ -53,7 +53,7 @@ impl Cursor {
         let replica = self.mirror.replica.clone();
         let mut appended_bytes = 0;
         loop {
-            let ends_at_gap = self.mirror.rules.is_compacted && self.has_transaction_below(response_start);
+            let ends_at_gap = self.has_transaction_below(response_start);
             let Appendable { size_bytes, last_epoch, has_reached_gap } =
                 self.appendable(&records, ends_at_gap, context.wall_ms())?;
             if size_bytes == 0 {

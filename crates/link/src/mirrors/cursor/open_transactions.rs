@@ -2,7 +2,8 @@
 //!
 //! Compaction removes a marker after the last record of its transaction. So the batches behind a gap are held until the source
 //! has told whether it still has a record of each open transaction. If it has, their marker was not in the gap. If it has none,
-//! they were aborted or overwritten, and the mirror aborts the transaction at an offset of the gap.
+//! they were aborted, overwritten or expired, and the mirror aborts the transaction at an offset of the gap. That can bring back
+//! the value before an expired tombstone, which the verification after any gap finds.
 use bytes::Bytes;
 use private_api::links::Extent;
 use record::builder::end_txn_marker;

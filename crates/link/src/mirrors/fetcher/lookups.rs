@@ -186,7 +186,10 @@ async fn search_transactions(
     let mut throttled_count = 0;
     while let Some((from, extent)) = cursor.next_search() {
         let noted = match batch_reads::fetch(connection, position, from.0, extent, Duration::ZERO).await? {
-            Ok(read) => cursor.note_search(&read.parts),
+            Ok(read) => {
+                throttled_count = 0;
+                cursor.note_search(&read.parts)
+            }
             Err(code) if code == ErrorCode::ThrottlingQuotaExceeded.code() && throttled_count < THROTTLED_READS_MAX => {
                 throttled_count += 1;
                 continue;

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -169,8 +170,8 @@ async fn init_transactions(cluster: &Cluster, id: &str) -> (i64, i16) {
     (response.producer_id, response.producer_epoch)
 }
 
-async fn begin_transaction(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16)) -> i16 {
-    let (transactional_id, group_id) = (id.to_owned(), "local".to_owned());
+async fn add_group(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16), group: &str) -> i16 {
+    let (transactional_id, group_id) = (id.to_owned(), group.to_owned());
     let request =
         AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id, ..Default::default() };
     let connection = cluster.session().client().any().await.unwrap();
@@ -181,23 +182,39 @@ async fn begin_transaction(cluster: &Cluster, id: &str, (producer_id, producer_e
 fn a_moved_transactional_producer_is_not_taken_for_an_earlier_local_one_with_the_same_id() {
     with_sites(1, &[], async |east, west| {
         east.ok("topic create orders -p 1").await;
+        east.ok("group seek billing --to 0 --topic orders").await;
         let tried = init_transactions(&west, "tried").await;
         let running = init_transactions(&west, "running").await;
         let restarted = init_transactions(&west, "restarted").await;
         assert_eq!(init_transactions(&east, "tried").await, tried);
 
         west.create_link().await;
-        assert_eq!(begin_transaction(&west, "running", running).await, 0);
+        assert_eq!(add_group(&west, "running", running, "local").await, 0);
         assert!(init_transactions(&west, "restarted").await.0 > 1 << 48);
+
+        // The producer of east comes before the failover, and again after the link is gone.
+        let connection = west.session().client().any().await.unwrap();
+        let topic = AddPartitionsToTxnTopic { name: "orders".to_owned(), partitions: vec![0], ..Default::default() };
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: "tried".to_owned(),
+            v3_and_below_producer_id: tried.0,
+            v3_and_below_producer_epoch: tried.1,
+            v3_and_below_topics: vec![topic],
+            ..Default::default()
+        };
+        let results = connection.call_within(&request, 0..=3, TIMEOUT).await.unwrap().results_by_topic_v3_and_below;
+        assert_eq!(results[0].results_by_partition[0].partition_error_code, ErrorCode::ConcurrentTransactions.code());
+        assert_eq!(add_group(&west, "tried", tried, "billing").await, ErrorCode::CoordinatorNotAvailable.code());
         west.ok("link failover dr").await;
+        west.ok("link delete dr").await;
 
         let unknown = ErrorCode::InvalidProducerIdMapping.code();
-        assert_eq!(begin_transaction(&west, "tried", tried).await, unknown);
-        assert_eq!(begin_transaction(&west, "restarted", restarted).await, unknown);
-        assert_eq!(begin_transaction(&west, "running", running).await, 0);
+        assert_eq!(add_group(&west, "tried", tried, "local").await, unknown);
+        assert_eq!(add_group(&west, "restarted", restarted, "local").await, unknown);
+        assert_eq!(add_group(&west, "running", running, "local").await, 0);
 
         let again = init_transactions(&west, "tried").await;
         assert!(again.0 > 1 << 48);
-        assert_eq!(begin_transaction(&west, "tried", again).await, 0);
+        assert_eq!(add_group(&west, "tried", again, "local").await, 0);
     });
 }
