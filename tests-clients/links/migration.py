@@ -242,4 +242,4 @@ def running_producers_go_back_to_kafka_4_4_and_move_later(kafka: KafkaCluster) -
 
 if __name__ == "__main__":
     run(running_clients_move_from_kafka_4_4, running_clients_move_from_kafka_2_8_with_zookeeper,
-        running_producers_go_back_to_kafka_4_4_and_move_later, side_by_side=1)
+        running_producers_go_back_to_kafka_4_4_and_move_later)

@@ -65,8 +65,8 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
         None => false,
     };
     if may_have_standby && !query.has_no_standby {
-        let text = "this broker has a file in ottla.link.config.dir, so a standby may have these records. Switch or fail over to it, \
-                    and run `ottla link repair NAME TOPIC --copy-again` here. If no standby has them, add --no-standby";
+        let text = "this broker has a file in ottla.link.config.dir, so a standby may have these records. Switch over to it, and \
+                    run `ottla link repair NAME TOPIC --copy-again` here. If no standby has them, add --no-standby";
         return Err(Refusal::new(ErrorCode::PolicyViolation, text));
     }
     if gives_up && !call.broker.image().operations.has_given_up_offsets(topic_id) {
