@@ -2,6 +2,8 @@
 //! share an id. Ids that a broker does not use are not reclaimed.
 
 use metadata::Image;
+use planted_bugs::planted;
+use private_api::links::RANDOM_PRODUCER_IDS;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -35,7 +37,8 @@ pub fn allocate(
     if let Err(error) = state.check_broker_epoch(BrokerId(request.broker_id), request.broker_epoch) {
         return Decision::nothing(allocate_refused(request, error.code));
     }
-    let first = first_free_id(&state.image, state.wall_ms);
+
+    let first = first_id_of_block(state);
     let Some(next_producer_id) = first.checked_add(BLOCK_IDS.into()) else {
         return Decision::nothing(allocate_refused(request, ErrorCode::UnknownServerError));
     };
@@ -51,6 +54,26 @@ pub fn allocate(
     Decision { draft, response, note: None }
 }
 
+/// A new cluster that may get a link gives out no id that the other cluster may have too. If two producers with one id meet,
+/// nothing can tell their equal batches from a retry.
+fn first_id_of_block(state: &ControllerState) -> i64 {
+    let first = first_free_id(&state.image, state.wall_ms);
+    planted!(ShareProducerIdsWithSource => return first);
+
+    let clock = state.wall_ms.max(0).saturating_mul(IDS_PER_MS);
+    match state.options.may_link && state.image.next_producer_id.value() == 0 {
+        true => clock.saturating_add(RANDOM_PRODUCER_IDS.start + random_distance(state)),
+        false => first,
+    }
+}
+
+/// Keeps the ids of two clusters apart, although both follow the clock.
+fn random_distance(state: &ControllerState) -> i64 {
+    let mut random = [0];
+    state.rng.fill(&mut random);
+    i64::from(random[0]) * PERIOD_IDS
+}
+
 /// An id above all that were allocated, and that will be before the bucket is told the next ceiling.
 pub fn ceiling(state: &ControllerState) -> i64 {
     first_free_id(&state.image, state.wall_ms).saturating_add(HEADROOM_IDS)
@@ -59,11 +82,9 @@ pub fn ceiling(state: &ControllerState) -> i64 {
 /// The id from which a cluster goes on when it links to another, whose ids lie below `other_ceiling`. Those of either may
 /// yet jump to the clock. Further links may make the other skip ahead too, which is why the distance is random.
 pub fn start_beyond(state: &ControllerState, other_ceiling: i64) -> Option<i64> {
-    let mut random = [0];
-    state.rng.fill(&mut random);
-
     let highest = ceiling(state).max(other_ceiling).max(state.wall_ms.saturating_mul(IDS_PER_MS));
-    highest.checked_add(LINK_GAP_IDS + i64::from(random[0]) * PERIOD_IDS).filter(|start| *start < i64::MAX / 2)
+    let start = highest.max(RANDOM_PRODUCER_IDS.end).checked_add(LINK_GAP_IDS + random_distance(state));
+    start.filter(|start| *start < i64::MAX / 2)
 }
 
 /// Skips the ids below the ceiling of another history of this cluster, whose clock may have been ahead.

@@ -20,6 +20,8 @@ pub struct ControllerOptions {
     /// Whether `process.roles` includes `controller`. As in Kafka, a controller halts when a committed record fails to
     /// replay, whereas a broker-only node skips the record.
     pub is_controller: bool,
+    /// Whether this node has `ottla.link.config.dir`.
+    pub may_link: bool,
     pub defaults: TopicDefaults,
     pub placement: Placement,
     /// The broker configs that this node's static configuration sets.

@@ -32,7 +32,7 @@ pub use data_file_writer::{Appended, DataFileWriter, Decoding, FILE_BYTES_MAX, R
 pub use file_merge::{MergedFile, merge_files};
 pub use manifest::{Manifest, ManifestEntry, Status};
 pub use partition_spec::{Partition, Partitioning};
-pub use positions::{Gap, POSITIONS_PROPERTY, Position, Positions, SnapshotMark};
+pub use positions::{Gap, LostRecords, POSITIONS_PROPERTY, Position, Positions, SnapshotMark};
 pub use schema::{COLUMNS_PROPERTY, Field, TableSchema, Type};
 pub use source_field::Mode;
 pub use table_metadata::{Description, Snapshot, TableMetadata, Totals};

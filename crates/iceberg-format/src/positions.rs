@@ -46,8 +46,19 @@ pub struct Position {
     /// The log end offset when the table began. From there on, an offset that the log lacks is a gap. Below it, the log
     /// may have been compacted already.
     pub complete_from: Option<Offset>,
+    /// The last records of the table that the log has lost. A cluster link may bring them back.
+    pub lost: Option<LostRecords>,
     /// The position before each of the last changes of the epoch, the latest first.
     earlier: [Option<(Offset, LeaderEpoch)>; EARLIER_EPOCHS_MAX],
+}
+
+/// Records from offset `from` on, and the position that the table had behind them.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct LostRecords {
+    pub from: Offset,
+    pub next_offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub batch_crc: Option<u32>,
 }
 
 /// Offsets that were deleted from the log before the table had them.
@@ -94,6 +105,7 @@ impl Position {
             generation: 1,
             is_unconfirmed: false,
             complete_from: None,
+            lost: None,
             earlier: Default::default(),
         }
     }
@@ -145,6 +157,21 @@ impl Position {
     }
 }
 
+impl LostRecords {
+    fn to_json(self) -> Value {
+        json!([self.from.0, self.next_offset.0, self.leader_epoch.0, self.batch_crc])
+    }
+
+    fn from_json(json: &Value) -> Option<LostRecords> {
+        Some(LostRecords {
+            from: Offset(json[0].as_i64()?),
+            next_offset: Offset(json[1].as_i64()?),
+            leader_epoch: LeaderEpoch(json[2].as_i64()?.try_into().ok()?),
+            batch_crc: json[3].as_u64().and_then(|crc| crc.try_into().ok()),
+        })
+    }
+}
+
 impl Positions {
     pub fn new(topic_id: TopicId) -> Positions {
         Positions { topic_id, ..Positions::default() }
@@ -165,7 +192,15 @@ impl Positions {
     pub fn to_property(&self) -> String {
         let partitions = self.partitions.iter().map(|(index, it)| it.to_json(*index));
         let checks = self.partitions.iter().map(|(index, it)| {
-            json!([index, it.generation, it.batch_crc, it.is_unconfirmed, it.complete_from.map(|offset| offset.0)])
+            let complete_from = it.complete_from.map(|offset| offset.0);
+            let always = [
+                json!(index),
+                json!(it.generation),
+                json!(it.batch_crc),
+                json!(it.is_unconfirmed),
+                json!(complete_from),
+            ];
+            always.into_iter().chain(it.lost.map(LostRecords::to_json)).collect::<Value>()
         });
         let gaps =
             self.gaps.iter().map(|it| json!([it.partition, it.offsets.start.0, it.offsets.end.0, it.missing_count]));
@@ -199,6 +234,7 @@ impl Positions {
             (position.generation, position.batch_crc) = (number(1)?, number(2));
             position.is_unconfirmed = check[3].as_bool()?;
             position.complete_from = check[4].as_i64().map(Offset);
+            position.lost = LostRecords::from_json(&check[5]);
         }
         for gap in json["gaps"].as_array()? {
             let (partition, start, end) = triple(gap)?;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{CallError, Client, Cluster, Purpose, Topics};
+use coordinator::transaction::TransactionState;
 use env::join::BoxedFuture;
 use metadata::links::Selection;
 use metadata::{GROUP_METADATA_TOPIC, Resource, TRANSACTION_STATE_TOPIC};
 use private_api::health_codes::Severity;
 use private_api::links::{
     CheckLink, Extent, GROUPS_MAX, LinkCheck, LinkSettings, PARTITIONS_MAX, Phase, PromotedSide, PromotedTopic,
-    SourceCluster, SourceReading, SourceTopic, TakeRecoveryPoint,
+    RESERVED_PREFIX, SourceCluster, SourceReading, SourceTopic, TakeRecoveryPoint,
 };
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::{ApiKey, ErrorCode};
@@ -63,6 +64,7 @@ impl Check {
         let lacks_delete_horizons = lacks_delete_horizons.map_err(|error| self.source.describe(&error))?;
         let source = SourceCluster { lacks_delete_horizons, ..self.identify(&cluster).await? };
         self.result.source = Some(source.clone());
+        self.check_transactional_ids(&source);
         let Some(settings) = settings else { return Ok(()) };
 
         let query = TakeRecoveryPoint {
@@ -126,6 +128,34 @@ impl Check {
         };
         self.note(severity, format!("{why}, so a failover may tear transactions, and the link cannot be reversed."));
         Ok(SourceCluster { id, ..SourceCluster::default() })
+    }
+
+    /// The creation of a link expires the transactional ids whose producer id the source may use too. Each broker names
+    /// those that it coordinates.
+    fn check_transactional_ids(&mut self, source: &SourceCluster) {
+        let (context, image) = (self.source.context.clone(), self.source.context.image());
+        if image.operations.link(&self.source.name).is_some() {
+            return;
+        }
+
+        let common_end = source.common_producer_ids_end(image.next_producer_id.value());
+        let expiring = image.operations.retired_producer_ids_end().0..common_end;
+        let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id.0)) else {
+            let node = context.broker.node_id;
+            return self.note(Severity::Error, format!("Broker {node} is loading its transactions. Try again."));
+        };
+        found.retain(|(id, _)| !id.starts_with(RESERVED_PREFIX));
+
+        let (open, idle): (Vec<_>, Vec<_>) = found.iter().partition(|(_, it)| it.state == TransactionState::Ongoing);
+        let remedies = [
+            (open, Severity::Error, "They have open transactions. Stop their producers until the link is created."),
+            (idle, Severity::Warning, "Restart their producers afterwards, if those still run."),
+        ];
+        for (ids, severity, remedy) in remedies.into_iter().filter(|(ids, ..)| !ids.is_empty()) {
+            let ids = some_of(ids.iter().map(|(id, _)| format!("{id:.200}")));
+            let cause = "since the source may use their producer ids too";
+            self.note(severity, format!("The link will expire the transactional ids {ids} here, {cause}. {remedy}"));
+        }
     }
 
     /// Without these topics the link would have no coordinator.

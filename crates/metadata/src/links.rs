@@ -26,9 +26,9 @@ const TRUNCATED: &str = "link.truncated.";
 const DIVERGENCES: &str = "link.divergences.";
 const REPAIRED: &str = "link.repaired.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
-const PROMOTED_SINCE: &str = "link.promoted-since";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
+const RETIRED_PRODUCER_IDS: &str = "link.retired-producer-ids";
 const SHARED_PRODUCER_IDS: &str = "link.shared-producer-ids";
 /// It lacks the prefix, since a cluster without links has such entries too.
 const GIVEN_UP: &str = "given-up.";
@@ -146,9 +146,9 @@ impl OperationState {
         ProducerId(self.get(SHARED_PRODUCER_IDS).and_then(|end| end.parse().ok()).unwrap_or(0))
     }
 
-    /// When the newest link that has promoted something was created or reversed.
-    pub fn promoted_link_since_ms(&self) -> Option<i64> {
-        self.get(PROMOTED_SINCE)?.parse().ok()
+    /// A transactional id has expired if its producer id lies below this one.
+    pub fn retired_producer_ids_end(&self) -> ProducerId {
+        ProducerId(self.get(RETIRED_PRODUCER_IDS).and_then(|end| end.parse().ok()).unwrap_or(0))
     }
 
     pub fn producer_ids_end_before_links(&self) -> ProducerId {
@@ -309,8 +309,8 @@ pub fn retention_start_record(start_ms: i64) -> ConfigRecord {
     json_record(RETENTION_START, Some(&start_ms))
 }
 
-pub fn promoted_since_record(since_ms: i64) -> ConfigRecord {
-    json_record(PROMOTED_SINCE, Some(&since_ms))
+pub fn retired_producer_ids_record(end: ProducerId) -> ConfigRecord {
+    json_record(RETIRED_PRODUCER_IDS, Some(&end.0))
 }
 
 pub fn shared_producer_ids_record(end: ProducerId) -> ConfigRecord {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use coordinator::runtime::Now;
 use coordinator::transaction::{
-    ID_BYTES, Partitions, Producer, SharedProducerIds, Transaction, TransactionConfig, TransactionRecord,
-    TransactionRequest, TransactionResponse, TransactionShard,
+    ID_BYTES, Partitions, Producer, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionResponse, TransactionShard,
 };
 use metadata::shared_configs::TRANSACTIONAL_ID_EXPIRATION;
-use metadata::{Image, TRANSACTION_STATE_TOPIC, Update};
-use private_api::links::TopicState;
+use metadata::{TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, ProducerId, Record, Timestamp};
 use replication::Replicas;
@@ -51,7 +50,7 @@ impl TransactionCoordinators {
             let image = controller.image();
             let version = image.features.level(TRANSACTION_VERSION).unwrap_or(0);
             let mut machine = TransactionShard::new(of_machines.clone(), version);
-            machine.set_shared_producer_ids(shared_producer_ids(&image));
+            machine.retire_producer_ids(image.operations.retired_producer_ids_end());
             machine.hold_expiry(held_expiration(&replicas));
             machine
         });
@@ -83,10 +82,10 @@ impl TransactionCoordinators {
     pub fn apply(&self, update: &Update) {
         let version = update.image.features.level(TRANSACTION_VERSION).unwrap_or(0);
         let held = held_expiration(&self.context.replicas);
-        let shared_ids = shared_producer_ids(&update.image);
+        let retired_ids_end = update.image.operations.retired_producer_ids_end();
         for shard in self.host.shards() {
             self.host.with(&shard, |machine, _, _| {
-                machine.set_shared_producer_ids(shared_ids);
+                machine.retire_producer_ids(retired_ids_end);
                 machine.hold_expiry(held);
                 (machine.set_version(version), Vec::new())
             });
@@ -127,11 +126,6 @@ impl TransactionCoordinators {
             let is_empty = request.transactional_id().is_empty();
             return request.refused(if is_empty { ErrorCode::InvalidRequest } else { ErrorCode::NotCoordinator });
         };
-        if let TransactionRequest::AddPartitions { producer, partitions, .. } = &request
-            && must_await_promotion(&self.context.controller.image(), *producer, partitions)
-        {
-            return request.refused(ErrorCode::ConcurrentTransactions);
-        }
 
         loop {
             let pass = match request {
@@ -311,22 +305,6 @@ impl TransactionCoordinators {
 
 fn held_expiration(replicas: &Replicas) -> Option<Duration> {
     replicas.held_expiry(TRANSACTIONAL_ID_EXPIRATION).map(Duration::from_millis)
-}
-
-fn shared_producer_ids(image: &Image) -> SharedProducerIds {
-    SharedProducerIds {
-        end: image.operations.shared_producer_ids_end().0,
-        promoted_link_since_ms: image.operations.promoted_link_since_ms(),
-    }
-}
-
-/// A producer that comes from a link's source before the promotion must not renew a local transactional id with its id.
-fn must_await_promotion(image: &Image, producer: Producer, partitions: &Partitions) -> bool {
-    let is_closed = |topic: &String| {
-        let linked = image.linked_topic_by_name(topic);
-        linked.is_some_and(|(_, linked)| !matches!(linked.state, TopicState::Drill | TopicState::Promoted))
-    };
-    producer.id < image.operations.shared_producer_ids_end() && partitions.keys().any(is_closed)
 }
 
 /// Supplies a new producer id, which the coordinator needs to abort a transaction on its own initiative.

@@ -51,7 +51,7 @@ pub enum LinkCommand {
     /// On the source: refuse records for the link's topics, and hold its groups
     Demote(demote::Demote),
     /// On the former source: set aside what the promoted cluster lacks, and mirror that cluster
-    Reverse(LinkArgs),
+    Reverse(reverse::Reverse),
     /// On the standby: demote the source, promote this cluster and reverse the link, without a loss
     Switchover(switchover::Switchover),
     /// Try a failover, and undo it
@@ -77,7 +77,7 @@ pub async fn run(command: LinkCommand, env: Env, console: &mut Console) -> Resul
         Check(check) => return Box::pin(check.run(&env, console)).await,
         Status(status) => return Box::pin(status.run(&env, console)).await,
         Verify(verify) => return Box::pin(verify.run(&env, console)).await,
-        Pause(link) | Resume(link) | Reverse(link) => link,
+        Pause(link) | Resume(link) => link,
         Drill(drill::DrillCommand::Start(link) | drill::DrillCommand::Stop(link)) => link,
         Create(create) => &create.link,
         Alter(alter) => &alter.link,
@@ -86,6 +86,7 @@ pub async fn run(command: LinkCommand, env: Env, console: &mut Console) -> Resul
         Promote(promote) => &promote.link,
         Failover(failover) => &failover.link,
         Demote(demote) => &demote.link,
+        Reverse(reverse) => &reverse.link,
         Switchover(switchover) => &switchover.link,
     };
     let session = &args.plan.connect.session(&env, console)?;
@@ -102,7 +103,7 @@ pub async fn run(command: LinkCommand, env: Env, console: &mut Console) -> Resul
         Promote(promote) => Box::pin(promote.run(session, &mut dialog)),
         Failover(failover) => Box::pin(failover.run(session, &mut dialog)),
         Demote(demote) => Box::pin(demote.run(session, &mut dialog)),
-        Reverse(_) => Box::pin(reverse::run(session, &mut dialog)),
+        Reverse(reverse) => Box::pin(reverse.run(session, &mut dialog)),
         Switchover(switchover) => Box::pin(switchover.run(session, &mut dialog)),
         Drill(drill::DrillCommand::Start(_)) => Box::pin(drill::start(session, &mut dialog)),
         Drill(drill::DrillCommand::Stop(_)) => Box::pin(drill::stop(session, &mut dialog)),

@@ -1,28 +1,59 @@
 //! `ottla link reverse` demotes the former source, shows what it must set aside, asks, and makes it a mirror.
 use std::time::Duration;
 
+use clap::Args;
 use client::Session;
 use client::admin::links::reversal::{self, Demotion};
 use client::admin::links::{self, changes};
-use private_api::links::{LinkChange, LinkSettings, LinkStatus, Phase};
+use private_api::links::{LinkChange, LinkSettings, LinkStatus, Phase, TopicRepair};
 
-use super::ChangeDialog;
 use super::repair::{is_truncating, show_plan};
+use super::{ChangeDialog, LinkArgs, some_names};
 use crate::command_error::Failure;
 
 /// A cluster that has just returned cannot truncate its bucket before it has confirmed that it owns it, which takes 90 s.
 const TRUNCATION_WAIT: Duration = Duration::from_secs(110);
 
-pub(super) async fn run(session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
-    if reverse(session, true, dialog).await? {
-        let name = dialog.name;
-        dialog.console.say(&format!("this cluster mirrors the promoted one; `ottla link status {name}` shows its lag"));
+#[derive(Args, Debug)]
+pub struct Reverse {
+    /// Go on although the other cluster has failed over before a verification, so it may lack records or have deleted keys
+    #[arg(long)]
+    accept_unverified: bool,
+
+    #[command(flatten)]
+    pub(super) link: LinkArgs,
+}
+
+/// What the operator has agreed to.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Consent {
+    /// The command asks before it truncates.
+    None,
+    /// The command asks, but does not insist on a verification.
+    Unverified,
+    /// The reversal ends a switchover that was just approved.
+    Switchover,
+}
+
+impl Reverse {
+    pub(super) async fn run(&self, session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
+        let consent = if self.accept_unverified { Consent::Unverified } else { Consent::None };
+        if reverse(session, consent, dialog).await? {
+            let name = dialog.name;
+            dialog
+                .console
+                .say(&format!("this cluster mirrors the promoted one; `ottla link status {name}` shows its lag"));
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Reverses the link of the session's cluster. Returns whether that is done, which it is not in a dry run.
-pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDialog<'_>) -> Result<bool, Failure> {
+pub(super) async fn reverse(
+    session: &Session,
+    consent: Consent,
+    dialog: &mut ChangeDialog<'_>,
+) -> Result<bool, Failure> {
     let name = dialog.name;
     let side = reversal::describe_promoted_side(session, name).await?;
     let local = links::stored(session, name).await?;
@@ -38,16 +69,40 @@ pub(super) async fn reverse(session: &Session, asks: bool, dialog: &mut ChangeDi
     let demotion = demote(session, demoted.map(|link| link.settings), &side.settings, dialog).await?;
 
     let local = links::stored(session, name).await?;
-    let plan = reversal::plan(session, name, local.as_ref(), &side, demotion).await?;
+    let plan = reversal::plan(session, local.as_ref(), &side, demotion).await?;
     show_plan(&plan, dialog)?;
+    check_verified(&plan.change, consent, dialog)?;
 
     let undo = format!("the former source stays demoted; `ottla link demote {name} --undo` opens it again");
-    let approval = dialog.approve(&format!("reverse the link {name}"), asks).await;
+    let approval = dialog.approve(&format!("reverse the link {name}"), consent != Consent::Switchover).await;
     if !approval.map_err(|failure| Failure { what: "the link was not reversed".to_owned(), ..failure }.remedy(undo))? {
         return Ok(false);
     }
     dialog.make(session, &plan.change).await?;
     await_truncations(session, dialog).await.map(|()| true)
+}
+
+/// A reversal may copy a compacted partition whole, after which nothing shows the keys that the other cluster has wrong.
+fn check_verified(change: &LinkChange, consent: Consent, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
+    let LinkChange::Reverse { topics, .. } = change else { unreachable!("the plan is that of a reversal") };
+    let is_unverified = |repair: &&TopicRepair| repair.promotion.as_ref().is_some_and(|it| it.is_unverified);
+    let topics = some_names(topics.iter().filter(is_unverified).map(|repair| repair.topic.name.as_str()));
+    if topics.is_empty() {
+        return Ok(());
+    }
+
+    let cause =
+        format!("has failed {topics} over before a verification, so it may lack records or still have deleted keys");
+    if consent == Consent::Unverified {
+        dialog.warn([format!("The other cluster {cause}.")]);
+        return Ok(());
+    }
+
+    let name = dialog.name;
+    Err(Failure::new(format!("the link was not reversed, because the other cluster {cause}")).remedy(format!(
+        "run `ottla link verify {name} --deep` there first, and correct what it finds; to give up the copy that shows this, \
+         run `ottla link reverse {name} --accept-unverified`"
+    )))
 }
 
 /// Gives this side the settings of the `other`. An `earlier` demotion keeps only its own patterns.

@@ -9,6 +9,7 @@ use client::admin::links::{self, changes, check};
 use client::{Address, Session, Topics};
 use private_api::links::{LinkChange, LinkStatus, Phase, PlanPromotion, TopicState};
 
+use super::reverse::Consent;
 use super::{ChangeDialog, LinkArgs, promote, reverse, settings_args, some_names};
 use crate::command_error::Failure;
 use crate::connection_args::duration;
@@ -60,7 +61,8 @@ impl Switchover {
         super::registry_claim::after_promotion(standby, &[], dialog).await?;
 
         // After a failover the reversal sets records aside, to which the operator has not agreed yet.
-        let reversed = Box::pin(reverse::reverse(source, is_promoted, dialog)).await;
+        let consent = if is_promoted { Consent::None } else { Consent::Switchover };
+        let reversed = Box::pin(reverse::reverse(source, consent, dialog)).await;
         if reversed
             .map_err(|failure| with_advice(failure, "this cluster is promoted; the same command finishes the rest"))?
         {

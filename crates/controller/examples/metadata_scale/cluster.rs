@@ -32,6 +32,7 @@ impl Cluster {
         let options = ControllerOptions {
             node_id: VOTER,
             is_controller: true,
+            may_link: false,
             defaults: TopicDefaults { partitions: 1, replication_factor: 3, delete_enabled: true },
             placement: Default::default(),
             broker_configs: [("min.insync.replicas".to_owned(), "2".to_owned())].into_iter().collect(),

@@ -29,6 +29,7 @@ pub fn state(image: Image) -> ControllerState {
     let options = ControllerOptions {
         node_id: BrokerId(1),
         is_controller: true,
+        may_link: false,
         defaults: TopicDefaults { partitions: 1, replication_factor: 1, delete_enabled: true },
         placement: Placement::RackAware,
         broker_configs: BrokerConfigs::default(),

@@ -155,7 +155,9 @@ pub(super) fn reverse(
             draft.set_group(id, Some(GroupState::Held));
         }
     }
-    begin_mirroring(draft, link, source)
+
+    let local_producer_ids_end = draft.state.image.next_producer_id.value();
+    begin_mirroring(draft, Link { local_producer_ids_end, ..link }, source)
 }
 
 /// Raises the topic's leader epochs to the one that tells the clients of its new mirror from those of its lost tail, and

@@ -1,6 +1,9 @@
 //! Creates, alters, pauses, repairs and deletes a link.
 use env::collections::Collect;
-use metadata::links::{Selection, link_record, retention_start_record, shared_producer_ids_record, topic_record};
+use metadata::links::{
+    Selection, link_record, retention_start_record, retired_producer_ids_record, shared_producer_ids_record,
+    topic_record,
+};
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
 use private_api::links::{
@@ -43,9 +46,16 @@ pub(super) fn create(
         draft.records.push(topic_record(topic.id, Some(&LinkedTopic { link: String::new(), ..linked })));
     }
 
-    // The source's producers may have the ids of this cluster's, and of those from its earlier sources.
-    raise_shared_producer_ids_end(draft, draft.state.image.next_producer_id);
-    begin_mirroring(draft, Link { settings: settings.clone(), ..Link::default() }, source)
+    let next_id = draft.state.image.next_producer_id.value();
+    let retired_end = ProducerId(source.common_producer_ids_end(next_id));
+    if retired_end > draft.image().operations.retired_producer_ids_end() {
+        draft.records.push(retired_producer_ids_record(retired_end));
+    }
+
+    // The source's producers may also have the ids of those that have come from earlier sources.
+    let local_producer_ids_end = if retired_end == ProducerId(0) { 0 } else { next_id };
+    raise_shared_producer_ids_end(draft, ProducerId(local_producer_ids_end));
+    begin_mirroring(draft, Link { settings: settings.clone(), local_producer_ids_end, ..Link::default() }, source)
 }
 
 pub(super) fn check_new(draft: &ChangeDraft<'_>, settings: &LinkSettings) -> Result<(), String> {
@@ -65,7 +75,6 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     let start = producer_ids::start_beyond(draft.state, source.producer_id_ceiling)
         .ok_or("The cluster has no producer ids left for another link.")?;
 
-    let local_producer_ids_end = draft.state.image.next_producer_id.value();
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
     raise_shared_producer_ids_end(draft, ProducerId(source.shared_producer_ids_end.min(start)));
@@ -77,8 +86,6 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
         is_paused: false,
         has_listed_topics: false,
         has_promoted: false,
-        local_producer_ids_end,
-        since_ms: draft.state.wall_ms,
         ..link
     });
     Ok(())

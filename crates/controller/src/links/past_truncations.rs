@@ -2,15 +2,23 @@
 //! bucket that is rebuilt from discarded objects. An election would otherwise bring the records back.
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use metadata::Topic;
-use metadata::links::past_truncation_records;
-use private_api::links::{LinkedTopic, PastDrill, PastTruncation, TruncationPurpose};
+use metadata::links::{past_truncation_records, topic_record};
+use private_api::links::{LinkedTopic, PastDrill, PastTruncation, TopicVersion, TruncationPurpose};
 
 use super::change_draft::{ChangeDraft, next_epoch};
 
 /// This many for each partition of a run fit into one entry of the metadata.
 const PER_PARTITION_MAX: usize = 6;
 const DRILLS_MAX: usize = 16;
+
+/// What is known of the in-sync followers of a truncated log.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum IsrState {
+    Truncated,
+    Unknown,
+}
 
 /// Must precede the change that ends the topic's truncations, and raises its leader epochs.
 pub(super) fn remember(
@@ -20,18 +28,54 @@ pub(super) fn remember(
     ends: &BTreeMap<i32, i64>,
 ) {
     let operations = &draft.image().operations;
+    let ended = topic.partitions.iter().filter_map(|(index, partition)| {
+        let is_ordered =
+            purpose == TruncationPurpose::DrillStop || operations.link_truncation((topic.id, index)).is_some();
+        let end = *ends.get(&index).filter(|_| is_ordered)?;
+        let epoch = partition.leader_epoch.0.saturating_add(1);
+        Some((index, PastTruncation { epoch, end, is_above_point: purpose != TruncationPurpose::Repair }))
+    });
+
+    let ended = ended.collect_map();
+    store(draft, topic, &ended, IsrState::Truncated);
+}
+
+/// A leader may have applied a truncation before `failover --latest` gave it up. Whether it has or not, no earlier record
+/// lies beyond its promotion offset.
+pub(super) fn remember_given_up(
+    draft: &mut ChangeDraft<'_>,
+    wanted: &TopicVersion,
+    promotion_offsets: &BTreeMap<i32, i64>,
+    is_complete: bool,
+) -> Result<(), String> {
+    let (topic, mut linked) = draft.topic(wanted)?;
+    let Some(promotion) = &mut linked.promotion else { return Ok(()) };
+    let Some(purpose) = promotion.given_up_truncation else { return Ok(()) };
+
+    let (epoch, is_above_point) = (promotion.epoch, purpose != TruncationPurpose::Repair);
+    let ended = promotion_offsets.iter().map(|(index, &end)| (*index, PastTruncation { epoch, end, is_above_point }));
+    store(draft, &topic, &ended.collect_map(), IsrState::Unknown);
+
+    if is_complete {
+        // The state is unchanged, and so is its version.
+        promotion.given_up_truncation = None;
+        draft.records.push(topic_record(topic.id, Some(&linked)));
+    }
+    Ok(())
+}
+
+fn store(draft: &mut ChangeDraft<'_>, topic: &Topic, ended: &BTreeMap<i32, PastTruncation>, isr: IsrState) {
+    let operations = &draft.image().operations;
     let mut all = BTreeMap::new();
     for (index, partition) in topic.partitions.iter() {
-        let id = (topic.id, index);
-        let is_ordered = purpose == TruncationPurpose::DrillStop || operations.link_truncation(id).is_some();
-        let mut past = operations.past_link_truncations(id);
+        let mut past = operations.past_link_truncations((topic.id, index));
 
-        if let Some(&end) = ends.get(&index).filter(|_| is_ordered) {
-            let epoch = partition.leader_epoch.0.saturating_add(1);
-            add(&mut past, PastTruncation { epoch, end, is_above_point: purpose != TruncationPurpose::Repair });
+        // A new coordinator reports the promotion offsets again, which may be those of a later leader by then.
+        if let Some(latest) = ended.get(&index).filter(|it| past.last().is_none_or(|last| last.epoch < it.epoch)) {
+            add(&mut past, *latest);
 
             // All replicas have the truncated log then, so only the bucket can still have removed records.
-            if partition.isr.len() == partition.replicas.len() {
+            if isr == IsrState::Truncated && partition.isr.len() == partition.replicas.len() {
                 past.retain(|it| !it.is_above_point);
             }
         }

@@ -2,7 +2,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Topic;
-use metadata::links::promoted_since_record;
 use planted_bugs::planted;
 use private_api::links::{
     GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, REVERSAL_EPOCH_GAP, TopicState, TopicVersion,
@@ -12,6 +11,14 @@ use record::LeaderEpoch;
 
 use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, highest_epoch, next_epoch};
 use super::{past_truncations, verification};
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Opening {
+    Promotion,
+    Failover,
+    /// It does not wait for the topic's truncations.
+    FailoverToLatest,
+}
 
 pub(super) fn promote(
     draft: &mut ChangeDraft<'_>,
@@ -28,7 +35,7 @@ pub(super) fn promote(
         let current = draft.image().linked_topic_by_name(&wanted.name);
         if current.is_none_or(|(_, linked)| linked.state != TopicState::Promoted) {
             let (topic, linked) = draft.topic(wanted)?;
-            open_topic(draft, &link, &topic, linked, TopicState::Promoted, false)?;
+            open_topic(draft, &link, &topic, linked, TopicState::Promoted, Opening::Promotion)?;
         }
     }
     let groups: BTreeSet<&String> = groups.iter().collect();
@@ -50,16 +57,8 @@ pub(super) fn promote(
     if link.settings.copies_acls && has_promoted && !link.has_promoted && !is_whole {
         draft.warnings.push("From now on the link copies no ACLs. Make each change in both clusters.".to_owned());
     }
-    expect_producers(draft, &link);
     draft.set_link(Link { phase, has_promoted, ..link });
     Ok(())
-}
-
-/// Keeps the transaction coordinators from taking the source's producers for earlier local ones.
-fn expect_producers(draft: &mut ChangeDraft<'_>, link: &Link) {
-    if draft.image().operations.promoted_link_since_ms() < Some(link.since_ms) {
-        draft.records.push(promoted_since_record(link.since_ms));
-    }
 }
 
 fn open_topic(
@@ -68,8 +67,13 @@ fn open_topic(
     topic: &Topic,
     mut linked: LinkedTopic,
     state: TopicState,
-    is_failover: bool,
+    opening: Opening,
 ) -> Result<(), String> {
+    let (is_failover, given_up_truncation) = match (opening, &linked.state) {
+        (Opening::FailoverToLatest, TopicState::Truncating(purpose)) => (true, Some(*purpose)),
+        (opening, _) => (opening != Opening::Promotion, None),
+    };
+
     let local_epoch = highest_epoch(topic);
     let epoch = local_epoch
         .max(linked.source_epoch)
@@ -92,7 +96,13 @@ fn open_topic(
 
     let had_stopped =
         matches!(linked.state, TopicState::Stopped(_) | TopicState::Truncating(TruncationPurpose::Repair));
-    let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover, had_stopped };
+    let promotion = Promotion {
+        epoch,
+        local_producer_ids_end: link.local_producer_ids_end,
+        is_failover,
+        had_stopped,
+        given_up_truncation,
+    };
     let since_ms = if state == TopicState::Promoted { draft.state.wall_ms } else { linked.since_ms };
     draft.set_topic(topic.id, LinkedTopic { state, since_ms, promotion: Some(promotion), ..linked });
     for (index, partition) in topic.partitions.iter() {
@@ -111,8 +121,6 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
         _ => return Err(draft.wrong_phase(&link, "fail over")),
     };
 
-    expect_producers(draft, &link);
-
     // This needs no coordinator, and waits for no partition that cannot apply its truncation.
     if keeps_latest {
         for (topic, linked) in draft.topics() {
@@ -122,7 +130,7 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
             if linked.state.has_records_of_drill() {
                 draft.warnings.push(format!("The topic {} opens once it has removed the drill's records.", topic.name));
             } else if linked.state != TopicState::Promoted {
-                open_topic(draft, &link, &topic, linked, TopicState::Promoted, true)?;
+                open_topic(draft, &link, &topic, linked, TopicState::Promoted, Opening::FailoverToLatest)?;
             }
         }
     }
@@ -188,7 +196,7 @@ pub(super) fn fail_over_topic(
     };
 
     match truncations.is_empty() {
-        true => open_topic(draft, link, &topic, linked, state, true),
+        true => open_topic(draft, link, &topic, linked, state, Opening::Failover),
         false => draft.truncate(&topic, linked, purpose, truncations),
     }
 }
@@ -211,10 +219,10 @@ pub(super) fn end_truncation(
     match (purpose, link.phase) {
         (TruncationPurpose::Failover, _)
         | (TruncationPurpose::DrillStop, Phase::FailingOverToLatest | Phase::Promoted) => {
-            open_topic(draft, link, &topic, linked, TopicState::Promoted, true)
+            open_topic(draft, link, &topic, linked, TopicState::Promoted, Opening::Failover)
         }
         (TruncationPurpose::DrillStart, Phase::StartingDrill) => {
-            open_topic(draft, link, &topic, linked, TopicState::Drill, true)
+            open_topic(draft, link, &topic, linked, TopicState::Drill, Opening::Failover)
         }
         _ => {
             // In the next epoch, share partitions load their lowered state, and leaders add late aborts to the object that

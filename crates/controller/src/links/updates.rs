@@ -17,7 +17,7 @@ use protocol::incremental_alter_configs_request::{
 use record::{LeaderEpoch, TopicId};
 
 use super::change_draft::{ChangeDraft, highest_epoch};
-use super::{lifecycle, promotion, verification};
+use super::{lifecycle, past_truncations, promotion, verification};
 use crate::configs::{self, RequestOrigin};
 use crate::mutation_quota::MutationQuota;
 use crate::{acls, topics};
@@ -62,6 +62,9 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 drop(reshape_topic(draft, &topic, &shape, room));
             }
             Ok(())
+        }
+        LinkUpdate::NotePromotionOffsets { topic, offsets, is_complete } => {
+            past_truncations::remember_given_up(draft, topic, offsets, *is_complete)
         }
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),

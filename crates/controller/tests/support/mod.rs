@@ -29,6 +29,7 @@ pub fn options(partitions: i32) -> ControllerOptions {
     ControllerOptions {
         node_id: NODE,
         is_controller: true,
+        may_link: false,
         defaults: TopicDefaults { partitions, replication_factor: 1, delete_enabled: true },
         placement: Placement::RackAware,
         broker_configs: BrokerConfigs::default(),

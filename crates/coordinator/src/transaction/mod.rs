@@ -9,7 +9,6 @@ mod memory;
 mod record;
 mod request_handlers;
 mod shard;
-mod shared_ids;
 mod state_machine;
 mod transaction_metadata;
 
@@ -18,5 +17,4 @@ pub use config::TransactionConfig;
 pub use memory::ID_BYTES;
 pub use record::{ReplayError, TransactionRecord};
 pub use shard::{Responses, TransactionShard, TxnMarkers};
-pub use shared_ids::SharedProducerIds;
 pub use transaction_metadata::{Partitions, Producer, Transaction, TransactionState};

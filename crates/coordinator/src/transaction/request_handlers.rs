@@ -28,12 +28,8 @@ impl ProducerDecision {
 
 impl<T> Transactions<T> {
     pub fn decide(&mut self, request: TransactionRequest, handle: T, now: Now, step: &mut Step<Self>) {
-        let is_expired = |entry: &Transaction| self.shared_ids.has_expired(entry);
-        if self.shared_ids.promoted_link_since_ms.is_some()
-            && !matches!(request, TransactionRequest::InitProducerId { .. })
-            && self.find(request.transactional_id()).is_some_and(is_expired)
-        {
-            return step.respond(handle, request.refused(ErrorCode::InvalidProducerIdMapping));
+        if let Some(error) = self.refusal_of_retired_id(&request) {
+            return step.respond(handle, request.refused(error));
         }
 
         let answer = match request {
@@ -63,6 +59,20 @@ impl<T> Transactions<T> {
         step.respond(handle, answer);
     }
 
+    fn refusal_of_retired_id(&self, request: &TransactionRequest) -> Option<ErrorCode> {
+        let is_retired = |entry: &Transaction| entry.producer.id < self.retired_ids_end;
+        if self.retired_ids_end.0 == 0 || !self.find(request.transactional_id()).is_some_and(is_retired) {
+            return None;
+        }
+
+        match request {
+            TransactionRequest::InitProducerId { .. } => None,
+            // The transaction may have been committed, so the error must not let its producer abort it and go on.
+            TransactionRequest::EndTransaction { commits: true, .. } => Some(ErrorCode::InvalidTxnState),
+            _ => Some(ErrorCode::InvalidProducerIdMapping),
+        }
+    }
+
     fn init_producer_id(
         &mut self,
         transactional_id: &str,
@@ -90,10 +100,7 @@ impl<T> Transactions<T> {
                 true => ProducerDecision::Error(ErrorCode::ConcurrentTransactions),
                 false => ProducerDecision::NeedsProducerId,
             },
-            // A running producer that bumps its epoch keeps its id, so that it can retry this request.
-            _ if self.shared_ids.contains(entry.producer.id) && known.is_none()
-                || self.shared_ids.has_expired(&entry) =>
-            {
+            _ if entry.producer.id < self.retired_ids_end => {
                 let Some(id) = self.take_producer_id() else { return ProducerDecision::NeedsProducerId };
                 self.begin(transactional_id, Transaction::new(id, timeout_ms, now_ms), step)
             }

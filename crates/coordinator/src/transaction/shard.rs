@@ -11,8 +11,8 @@ use record::{Offset, ProducerId};
 
 use super::state_machine::Transactions;
 use super::{
-    Partitions, Producer, ReplayError, SharedProducerIds, Transaction, TransactionConfig, TransactionRecord,
-    TransactionRequest, TransactionResponse,
+    Partitions, Producer, ReplayError, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionResponse,
 };
 use crate::shard_lifecycle::ShardState;
 
@@ -82,8 +82,9 @@ impl<T> TransactionShard<T> {
         self.configure(|transactions| transactions.held_expiration = expiration);
     }
 
-    pub fn set_shared_producer_ids(&mut self, ids: SharedProducerIds) {
-        self.configure(|transactions| transactions.shared_ids = ids);
+    /// Expires the transactional ids whose producer id lies below `end`.
+    pub fn retire_producer_ids(&mut self, end: ProducerId) {
+        self.configure(|transactions| transactions.retired_ids_end = end);
     }
 
     fn configure(&mut self, change: impl FnOnce(&mut Transactions<T>)) {

@@ -10,13 +10,15 @@ use record::ProducerId;
 
 use super::expiration::Timer;
 use super::held_additions::Hold;
-use super::{SharedProducerIds, Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
+use super::{Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
 
 pub(crate) struct Transactions<T> {
     pub(super) config: Arc<TransactionConfig>,
     /// The finalized `transaction.version` of the cluster.
     pub version: i16,
-    pub(super) shared_ids: SharedProducerIds,
+    /// The source of a cluster link may use the producer ids below this one too. A transactional id that has one is expired,
+    /// since the source's producer could otherwise commit the rest of a transaction that a failover has aborted.
+    pub(super) retired_ids_end: ProducerId,
     pub(super) entries: BTreeMap<Arc<str>, Transaction>,
     pub(super) timers: Timers<Timer>,
     /// The transactional id after which an interrupted expiration scan continues.
@@ -78,7 +80,7 @@ impl<T> Transactions<T> {
         Transactions {
             config,
             version,
-            shared_ids: SharedProducerIds::default(),
+            retired_ids_end: ProducerId(0),
             entries: BTreeMap::new(),
             timers: Timers::default(),
             expired_up_to: None,
@@ -122,6 +124,7 @@ impl<T> Transactions<T> {
     }
 
     pub(super) fn take_producer_id(&mut self) -> Option<ProducerId> {
+        self.spare_producer_ids.retain(|id| *id >= self.retired_ids_end);
         self.spare_producer_ids.pop()
     }
 

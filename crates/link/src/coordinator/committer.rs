@@ -79,15 +79,17 @@ impl Coordinator {
 
     /// Keeps the reports current for the status, in a phase without points.
     pub(super) async fn watch_mirrors(&self) {
-        let mut poll = POLL_MIN;
+        let (mut poll, mut noted) = (POLL_MIN, BTreeMap::new());
         loop {
             let image = self.context().image();
             let topics = self.topics(&image);
             let reports = self.read_mirrors(&image, &topics).await;
-            if self.link.phase == Phase::Promoted
-                && let Err(reason) = Box::pin(self.promote_truncated_topics(&image, &topics, &reports)).await
-            {
-                self.note_obstacle(reason);
+            if self.link.phase == Phase::Promoted {
+                let promoted = Box::pin(self.promote_truncated_topics(&image, &topics, &reports)).await;
+                let stored = Box::pin(self.note_promotion_offsets(&topics, &reports, &mut noted)).await;
+                if let Err(reason) = promoted.and(stored) {
+                    self.note_obstacle(reason);
+                }
             }
 
             poll = (poll * 2).min(IDLE_POLL * 2);

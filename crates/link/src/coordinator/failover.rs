@@ -1,12 +1,12 @@
 //! Carries out a failover, and the start and the stop of a drill. None needs the source, and each step can be repeated.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::collections::Collect;
 use metadata::{Image, Topic};
 use private_api::links::{
-    FetchState, LinkUpdate, LinkedTopic, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
+    FetchState, LinkUpdate, LinkedTopic, MirrorEnds, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 
 use super::local_groups::truncated_ends;
@@ -80,6 +80,37 @@ impl Coordinator {
 
         self.lower_share_groups(&truncated_ends(&updates, reports)).await?;
         self.update(updates).await
+    }
+
+    /// Keeps a replica that was down from bringing back what a given-up truncation has removed from the others. `noted` has
+    /// the partitions for which this is done.
+    pub(super) async fn note_promotion_offsets(
+        &self,
+        topics: &LinkedTopics,
+        reports: &Reports,
+        noted: &mut BTreeMap<String, BTreeSet<i32>>,
+    ) -> Result<(), String> {
+        for (name, (topic, linked)) in topics {
+            let has_given_up = linked.promotion.is_some_and(|it| it.given_up_truncation.is_some());
+            let Some(reports) = reports.get(name).filter(|_| has_given_up) else { continue };
+            let noted = noted.entry(name.clone()).or_default();
+
+            let new_offset = |(index, ends): (&i32, &MirrorEnds)| {
+                let offset = ends.promotion_offset.filter(|offset| *offset <= ends.high_watermark)?;
+                (!noted.contains(index)).then_some((*index, offset))
+            };
+            let offsets: BTreeMap<i32, i64> = reports.iter().filter_map(new_offset).collect_map();
+            if offsets.is_empty() {
+                continue;
+            }
+
+            let indexes: Vec<i32> = offsets.keys().copied().collect();
+            let is_complete = noted.len() + indexes.len() == topic.partitions.len();
+            let topic = version_of(name, linked);
+            self.update(vec![LinkUpdate::NotePromotionOffsets { topic, offsets, is_complete }]).await?;
+            noted.extend(indexes);
+        }
+        Ok(())
     }
 
     /// Takes each topic one step further. Fails with what the phase waits for.

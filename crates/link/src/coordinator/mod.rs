@@ -5,6 +5,7 @@ mod committer;
 mod comparison;
 mod continuity;
 mod failover;
+mod former_source;
 mod group_sync;
 mod local_groups;
 mod point;
@@ -89,6 +90,8 @@ struct State {
     compared_at: Option<Instant>,
     /// The topics that have grown at the source between two readings after the link's promotion.
     grown_topics: BTreeSet<String>,
+    /// The promoted partitions whose last batch at the source is not the one that was mirrored.
+    diverged_partitions: BTreeSet<(String, i32)>,
     /// The time for which queries have waited for a new point in vain.
     unanswered: Option<std::ops::Range<Instant>>,
     /// The recent sums of the lag, the oldest first.
@@ -126,7 +129,11 @@ impl Coordinator {
         let parts: Vec<BoxedFuture<'_, ()>> = match self.link.phase {
             Phase::Mirroring if self.link.is_paused => vec![Box::pin(self.commit_points())],
             Phase::Mirroring => vec![Box::pin(self.read_source()), Box::pin(self.commit_points())],
-            Phase::Promoted => vec![Box::pin(self.read_source()), Box::pin(self.watch_mirrors())],
+            Phase::Promoted => vec![
+                Box::pin(self.read_source()),
+                Box::pin(self.watch_mirrors()),
+                Box::pin(self.compare_former_source()),
+            ],
             Phase::Demoted => vec![Box::pin(self.watch_mirrors())],
             _ => vec![Box::pin(self.finish_phase())],
         };

@@ -197,10 +197,10 @@ impl Coordinator {
             &topics,
             SourceRole::Writable,
         )));
+        notices.extend(Code::LinkWritesOnBothSides.notices(self.writes_below_promotion(&state)));
 
         let refusing = state.reports.iter().filter(|(topic, partitions)| {
-            let is_closed =
-                topics.get(*topic).is_some_and(|(_, it)| !matches!(it.state, TopicState::Promoted | TopicState::Drill));
+            let is_closed = topics.get(*topic).is_some_and(|(_, it)| !it.state.is_open());
             is_closed && partitions.values().any(|ends| ends.has_waiting_producer)
         });
         let refusing = some_of(refusing.map(|(topic, _)| topic));
@@ -292,8 +292,25 @@ impl Coordinator {
         (!names.is_empty()).then(|| {
             format!(
                 "{names} may lack records or still have deleted keys, since the link {link} has failed over before a \
-                 verification; run `ottla link verify {link} --deep` once the source is back. This ends with the link's reversal \
-                 or deletion"
+                 verification; run `ottla link verify {link} --deep` once the source is back, or delete the link if it is lost"
+            )
+        })
+    }
+
+    fn writes_below_promotion(&self, state: &State) -> Option<String> {
+        let topics = &state.latest.as_ref()?.reading.topics;
+        let is_writable = |name: &&String| topics.get(*name).is_some_and(|it| it.role == SourceRole::Writable);
+        let diverged = state.diverged_partitions.iter().map(|(name, _)| name).filter(is_writable);
+        let (name, written) = (self.name(), some_of(diverged.collect_set()));
+
+        let remedy = match self.link.is_atomic() {
+            true => format!("if the clients have moved here, run `ottla link reverse {name}` there"),
+            false => "move its producers, copy those records, and delete the link".to_owned(),
+        };
+        (!written.is_empty()).then(|| {
+            format!(
+                "the source of the link {name} has other records of {written} below the promotion offsets, as after a \
+                 restore; `ottla link verify {name} --deep` shows where they begin; {remedy}"
             )
         })
     }

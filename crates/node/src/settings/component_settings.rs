@@ -208,6 +208,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Con
     ControllerOptions {
         node_id: BrokerId(config.node_id),
         is_controller: config.cluster.is_controller,
+        may_link: config.settings.text("ottla.link.config.dir").is_some(),
         defaults: topic_defaults(config),
         placement: placement(config),
         broker_configs: broker_configs(config),

@@ -161,6 +161,14 @@ pub enum LinkUpdate {
         #[serde(default)]
         configs: BTreeMap<String, String>,
     },
+    /// Some partitions of a topic with a [given-up truncation](super::Promotion::given_up_truncation) have committed
+    /// these promotion offsets.
+    NotePromotionOffsets {
+        topic: TopicVersion,
+        offsets: BTreeMap<i32, i64>,
+        /// Whether all of its partitions have been noted with this.
+        is_complete: bool,
+    },
     /// `None` makes the group a local one.
     SetGroup {
         id: String,

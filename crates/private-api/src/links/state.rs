@@ -18,6 +18,12 @@ pub const PROMOTION_EPOCH_GAP: i32 = 1 << 16;
 /// the new mirror from one that may have read a lost tail.
 pub const REVERSAL_EPOCH_GAP: i32 = PROMOTION_EPOCH_GAP / 2;
 
+/// Kafka counts its producer ids from 0, and does not reach this one.
+const COUNTED_PRODUCER_IDS_END: i64 = 1 << 40;
+/// A cluster whose next producer id lies in this range has given out only ids at a random distance from the clock, and has
+/// never had a link. A link continues above it.
+pub const RANDOM_PRODUCER_IDS: Range<i64> = 1 << 48..1 << 50;
+
 /// A link's transactional id is this and its name. So is the group that stores its recovery point.
 pub const RESERVED_PREFIX: &str = "ottla.link.";
 
@@ -104,8 +110,6 @@ pub struct Link {
     pub has_promoted: bool,
     /// The local producer ids below this one are older than the link, so the source may use them too.
     pub local_producer_ids_end: i64,
-    /// When the link was created or reversed.
-    pub since_ms: i64,
     /// Identifies the offsets that the last drill has saved.
     pub drill_id: i64,
     /// Whether the last demotion has taken the schema registry's topic from it.
@@ -309,6 +313,9 @@ pub struct Promotion {
     /// Whether the mirror had stopped, so that it may differ from its source at any offset.
     #[serde(default)]
     pub had_stopped: bool,
+    /// The truncation that `failover --latest` has not waited for, until the promotion offsets are stored in its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_up_truncation: Option<TruncationPurpose>,
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -327,6 +334,19 @@ pub enum GroupState {
     Expiring,
     Drill,
     Promoted,
+}
+
+impl SourceCluster {
+    /// Below the result, the source may use the same producer ids as a cluster that has given out those below `next_id`.
+    pub fn common_producer_ids_end(&self, next_id: i64) -> i64 {
+        let is_near = self.producer_id_ceiling.abs_diff(next_id) < COUNTED_PRODUCER_IDS_END.unsigned_abs();
+        match () {
+            () if is_near => next_id,
+            () if RANDOM_PRODUCER_IDS.contains(&next_id) => 0,
+            () if self.is_atomic => next_id.min(RANDOM_PRODUCER_IDS.start),
+            () => COUNTED_PRODUCER_IDS_END.min(next_id),
+        }
+    }
 }
 
 impl Link {
@@ -413,6 +433,11 @@ impl TopicState {
             TopicState::Promoted => "promoted",
             TopicState::Demoted => "demoted",
         }
+    }
+
+    /// Whether clients may write to the topic.
+    pub fn is_open(&self) -> bool {
+        matches!(self, TopicState::Drill | TopicState::Promoted)
     }
 
     pub fn has_records_of_drill(&self) -> bool {

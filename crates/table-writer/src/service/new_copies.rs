@@ -2,9 +2,9 @@
 //! same offsets in a higher leader epoch, so the epochs alone would have the table append them a second time.
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use iceberg_format::Position;
+use iceberg_format::{LostRecords, Position};
 use metadata::{Image, PartitionId};
-use private_api::links::TopicState;
+use private_api::links::{LinkedTopic, TopicState};
 use private_api::tables::PartitionEnds;
 use record::{LeaderEpoch, Offset};
 
@@ -21,6 +21,30 @@ pub(super) struct NewCopy {
     diverging_offset: Option<Offset>,
     /// Whether the mirror is known to have caught up with its source.
     is_complete: bool,
+    /// The table is known to have the copy's records below this offset.
+    equal_end: Offset,
+}
+
+/// What the table must remember when it goes back from `position` to `from`, unless a link has truncated the log.
+pub(super) fn lost_records(image: &Image, id: PartitionId, position: Position, from: Offset) -> Option<LostRecords> {
+    let Position { next_offset, leader_epoch, batch_crc, .. } = position;
+    let is_own_loss = mirrored_since(image, id, leader_epoch).is_none();
+    is_own_loss.then_some(LostRecords { from, next_offset, leader_epoch, batch_crc })
+}
+
+/// The topic's entry, if a link may have changed its log since this leader epoch.
+fn mirrored_since(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> Option<LinkedTopic> {
+    let linked = image.operations.linked_topic(id.0)?;
+    linked.promotion.is_none_or(|promotion| epoch.0 < promotion.epoch).then_some(linked)
+}
+
+/// After a restore or an unclean election, a mirror catches up without a change of its state.
+fn is_complete(linked: &LinkedTopic, is_last_loss_by_link: bool) -> bool {
+    match linked.state {
+        TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_) => false,
+        TopicState::Mirror => is_last_loss_by_link,
+        TopicState::Drill | TopicState::Promoted | TopicState::Demoted => true,
+    }
 }
 
 impl NewCopy {
@@ -33,9 +57,28 @@ impl NewCopy {
         kept_end: Offset,
         ends: PartitionEnds,
     ) -> ControlFlow<Option<NewCopy>> {
+        // The copy cannot have the table's last batch if the link has found it to differ where the lost records begin.
+        if let Some(lost) = position.lost
+            && let Some(repaired) = image.operations.link_repaired_end(id)
+            && position.leader_epoch.0 < repaired.epoch
+            && (1..=lost.from.0).contains(&repaired.equal_end)
+        {
+            Self::of_lost_records(image, id, position, kept_end, ends)?;
+        }
+
+        Self::of_last_records(image, id, position, kept_end, ends)?;
+        Self::of_lost_records(image, id, position, kept_end, ends)
+    }
+
+    fn of_last_records(
+        image: &Image,
+        id: PartitionId,
+        position: Position,
+        kept_end: Offset,
+        ends: PartitionEnds,
+    ) -> ControlFlow<Option<NewCopy>> {
         let epoch = position.leader_epoch;
-        let linked = (kept_end < position.next_offset).then(|| image.operations.linked_topic(id.0)).flatten();
-        let Some(linked) = linked.filter(|it| it.promotion.is_none_or(|promotion| epoch.0 < promotion.epoch)) else {
+        let Some(linked) = (kept_end < position.next_offset).then(|| mirrored_since(image, id, epoch)).flatten() else {
             return Continue(());
         };
         let Some(partition) = image.topics.partition(id).filter(|it| it.leader_epoch.0 == ends.leader_epoch) else {
@@ -72,27 +115,50 @@ impl NewCopy {
             return Continue(());
         }
 
-        // After a restore or an unclean election, a mirror catches up without a change of its state.
-        let is_complete = match linked.state {
-            TopicState::Copying | TopicState::Stopped(_) | TopicState::Truncating(_) => false,
-            TopicState::Mirror => is_last_loss,
-            TopicState::Drill | TopicState::Promoted | TopicState::Demoted => true,
+        let is_complete = is_complete(&linked, is_last_loss);
+        Break(Some(NewCopy { id, position, ends, diverging_offset, is_complete, equal_end: Offset::ZERO }))
+    }
+
+    /// Records that the log had lost earlier may return, once a link has removed all that had taken their offsets.
+    fn of_lost_records(
+        image: &Image,
+        id: PartitionId,
+        current: Position,
+        kept_end: Offset,
+        ends: PartitionEnds,
+    ) -> ControlFlow<Option<NewCopy>> {
+        let Some(lost) = current.lost.filter(|lost| kept_end <= lost.from) else { return Continue(()) };
+        let linked = mirrored_since(image, id, lost.leader_epoch).filter(|it| it.state != TopicState::Demoted);
+        let Some(linked) = linked else { return Continue(()) };
+        let Some(partition) = image.topics.partition(id).filter(|it| it.leader_epoch.0 == ends.leader_epoch) else {
+            return Break(None);
         };
-        Break(Some(NewCopy { id, position, ends, diverging_offset, is_complete }))
+
+        // The other cluster has none of them if its own records begin there.
+        let reversal = image.operations.link_divergence(id).filter(|it| lost.leader_epoch.0 < it.epoch);
+        if reversal.is_some_and(|it| (1..=lost.from.0).contains(&it.offset)) {
+            return Continue(());
+        }
+
+        let mut position = Position::new(lost.next_offset, lost.leader_epoch);
+        (position.batch_crc, position.complete_from) = (lost.batch_crc, current.complete_from);
+        let is_last_loss = image.operations.link_repaired_end(id).is_some_and(|it| it.epoch == partition.lossy_epoch.0);
+        let is_complete = is_complete(&linked, is_last_loss);
+        Break(Some(NewCopy { id, position, ends, diverging_offset: None, is_complete, equal_end: kept_end }))
     }
 
     /// Returns the position in the new copy, or why the log cannot tell yet. It is unconfirmed if the log never will.
     pub async fn position(&self, tables: &Tables, host: &dyn Host) -> Result<Position, String> {
-        let NewCopy { id, position, ends, diverging_offset, is_complete } = *self;
+        let NewCopy { id, position, ends, diverging_offset, is_complete, equal_end } = *self;
         let next = diverging_offset.map_or(position.next_offset, |offset| offset.min(position.next_offset));
         let at = |offset, epoch, batch_crc| {
             let mut found = Position::new(offset, epoch);
-            (found.batch_crc, found.complete_from) = (batch_crc, position.complete_from);
+            (found.batch_crc, found.complete_from, found.lost) = (batch_crc, position.complete_from, position.lost);
             found
         };
 
-        // A reset then appends all records, since nothing tells which of them the table has.
-        let mut unconfirmed = at(Offset(ends.log_start), LeaderEpoch::NONE, None);
+        // A reset then appends all further records, since nothing tells which of them the table has.
+        let mut unconfirmed = at(equal_end.max(Offset(ends.log_start)), LeaderEpoch::NONE, None);
         unconfirmed.is_unconfirmed = true;
 
         if next.0 <= ends.log_start {

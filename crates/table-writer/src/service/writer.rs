@@ -14,7 +14,7 @@ use super::Tables;
 use super::contents::{contents_of, shown_gap};
 use super::holes::Holes;
 use super::host::Host;
-use super::new_copies::NewCopy;
+use super::new_copies::{NewCopy, lost_records};
 use super::position_check::not_compared;
 use super::reading::Reading;
 use super::report::Progress;
@@ -372,6 +372,7 @@ impl Writer {
                     // A link may yet bring the lost records back, so the position stays until others take their place.
                     Ok(true) => position = before,
                     Ok(false) => {
+                        position.lost = lost_records(&image, id, before, kept_end).or(before.lost);
                         let (table, from, to) = (&self.assignment.table, before.next_offset.0, position.next_offset.0);
                         tracing::warn!(
                             table,

@@ -36,7 +36,6 @@ pub async fn describe_promoted_side(session: &Session, name: &str) -> Result<Pro
 /// `local` is this cluster's link. The transactions that a demotion aborts are awaited, since their markers take offsets.
 pub async fn plan(
     session: &Session,
-    link: &str,
     local: Option<&LinkStatus>,
     side: &PromotedSide,
     demotion: Demotion,
@@ -123,19 +122,13 @@ pub async fn plan(
     let not_promoted = versions.keys().map(|name| {
         format!("The other cluster has not promoted the topic {name}. It keeps its records here, as a stopped mirror.")
     });
-    let unverified = topics.iter().filter(|topic| promoted[topic.name.as_str()].is_unverified).map(|Topic { name, .. }| {
-        format!(
-            "The other cluster has failed {name} over before a verification, so it may lack records or still have deleted \
-             keys. Run `ottla link verify {link} --deep` there first: the reversal may replace the copy that shows this."
-        )
-    });
     let what = if side.settings.copies_acls { "The topic configs and the ACLs" } else { "The topic configs" };
     let overwritten =
         format!("{what} here become those of the other cluster. Repeat there any change that it has missed.");
     let trimmed = trimmed.first().map(|first| {
         format!("The other cluster has deleted the first records of {} of the partitions, such as {first}. The link deletes them here too.", trimmed.len())
     });
-    let of_topics = not_demoted.chain(not_promoted).chain(unverified);
+    let of_topics = not_demoted.chain(not_promoted);
     let warnings = of_topics.chain(trimmed).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
     let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
     Ok(TruncationPlan { change, set_aside, warnings })

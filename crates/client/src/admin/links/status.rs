@@ -1,7 +1,7 @@
 //! Reads the status of links: their metadata from any broker, and their lag and problems from their coordinators.
 use std::time::Duration;
 
-use private_api::links::{DescribeLinks, LinkStatus, TopicState, TopicStatus};
+use private_api::links::{DescribeLinks, LinkStatus, TopicStatus};
 
 use super::query_routing::ask_any;
 use crate::{Error, Session, inspect};
@@ -35,10 +35,7 @@ pub async fn find(session: &Session, name: &str) -> Result<LinkStatus, Error> {
 
 /// Like [`find`], but waits for some seconds at most until the leaders of all open topics have told their promotion offsets.
 pub async fn find_with_promotion_offsets(session: &Session, name: &str) -> Result<LinkStatus, Error> {
-    let lacks_offsets = |it: &TopicStatus| {
-        matches!(it.linked.state, TopicState::Drill | TopicState::Promoted)
-            && it.promotion_offsets.len() < it.partitions
-    };
+    let lacks_offsets = |it: &TopicStatus| it.linked.state.is_open() && it.promotion_offsets.len() < it.partitions;
     let deadline = session.propagation_deadline();
     loop {
         let status = find(session, name).await?;

@@ -42,6 +42,9 @@ pub struct Verification {
     /// The topics whose records differ.
     #[serde(skip)]
     different_topics: BTreeSet<String>,
+    /// The promoted topics of which the source no longer has all mirrored records.
+    #[serde(skip)]
+    unverifiable_topics: BTreeSet<String>,
 }
 
 /// A partition to compare. `promotion_offset` is where its own records begin, if it is open to producers.
@@ -122,6 +125,10 @@ async fn store(session: &Session, link: &str, change: &LinkChange) -> Result<(),
     Ok(())
 }
 
+fn is_failed_over_unverified(topic: &TopicStatus) -> bool {
+    topic.linked.state == TopicState::Promoted && topic.linked.has_failed_over_unverified()
+}
+
 fn version_of(topic: &TopicStatus) -> TopicVersion {
     TopicVersion { name: topic.name.clone(), version: topic.linked.version }
 }
@@ -143,6 +150,7 @@ async fn compare_all<'a>(
             Ok(offsets) => compacted.extend(offsets.map(|offsets| (*target, offsets))),
             Err(error) if error.code == Some(ErrorCode::ResourceNotFound) => {
                 found.not_compared.push(format!("The source lacks {}, which is promoted here.", target.name()));
+                found.unverifiable_topics.insert(target.topic.name.clone());
             }
             Err(error) => found.errors.push(format!("{} cannot be read: {error}.", target.name())),
         }
@@ -192,7 +200,7 @@ impl Verification {
             TopicState::Mirror | TopicState::Drill | TopicState::Promoted => {}
         }
 
-        let is_open = matches!(state, TopicState::Drill | TopicState::Promoted);
+        let is_open = state.is_open();
         let mut targets = Vec::new();
         for index in 0..topic.partitions as i32 {
             let promotion_offset = topic.promotion_offsets.get(&index).copied().filter(|_| is_open);
@@ -222,7 +230,10 @@ impl Verification {
         {
             let text = format!("{name} mirrors the topic id {known}, but the source now has {id}.");
             match target.topic.linked.state {
-                TopicState::Promoted => self.not_compared.push(text),
+                TopicState::Promoted => {
+                    self.not_compared.push(text);
+                    self.unverifiable_topics.insert(target.topic.name.clone());
+                }
                 _ => self.add_difference(target, text),
             }
             return Ok(None);
@@ -253,8 +264,8 @@ impl Verification {
             }
             if let Some(Range { start, end }) = unread {
                 // Only a compacted log can end with a gap. Another may have had no response from its bucket.
-                let is_needed = target.topic.needs_verification.is_some() && !mirror.is_compacted;
-                let list = if is_needed { &mut self.errors } else { &mut self.not_compared };
+                let is_needed = target.topic.needs_verification.is_some() || is_failed_over_unverified(target.topic);
+                let list = if is_needed && !mirror.is_compacted { &mut self.errors } else { &mut self.not_compared };
                 list.push(format!("One side has returned no batch of {name} from {start} to {end}."));
             }
             from = if is_deep { next_offset } else { next_sample(&offsets, next_offset) };
@@ -292,6 +303,9 @@ impl Verification {
         }
         if mirror.log_start < source.log_start.min(end) {
             self.not_compared.push(format!("Only this cluster has {name} below offset {}.", source.log_start.min(end)));
+            if target.topic.linked.state == TopicState::Promoted {
+                self.unverifiable_topics.insert(target.topic.name.clone());
+            }
         }
         mirror.log_start.max(source.log_start)..end.min(source_end)
     }
@@ -354,12 +368,15 @@ impl Verification {
         }
     }
 
-    /// Allows the promotion of the mirrors that have needed this verification.
+    /// Allows the promotion of the mirrors that have needed this verification, or the reversal after their failover.
     async fn note_verified(&mut self, session: &Session, status: &LinkStatus, names: &[String]) {
-        let is_compared = |topic: &&TopicStatus| names.is_empty() || names.contains(&topic.name);
-        let is_equal = |it: &&TopicStatus| it.needs_verification.is_some() && !self.different_topics.contains(&it.name);
-        let (ready, behind): (Vec<_>, Vec<_>) =
-            status.topics.iter().filter(is_compared).filter(is_equal).partition(|topic| topic.is_verifiable);
+        let is_compared =
+            |name: &String| (names.is_empty() || names.contains(name)) && !self.unverifiable_topics.contains(name);
+        let equal =
+            status.topics.iter().filter(|it| is_compared(&it.name) && !self.different_topics.contains(&it.name));
+
+        let due = equal.filter(|it| it.needs_verification.is_some() || is_failed_over_unverified(it));
+        let (ready, behind): (Vec<_>, Vec<_>) = due.partition(|it| it.is_verifiable || is_failed_over_unverified(it));
 
         self.errors.extend(behind.iter().map(|TopicStatus { name, .. }| {
             format!("The mirror {name} had not caught up, so it still needs a verification. Run the command again.")
@@ -374,6 +391,7 @@ impl Verification {
 
     fn add(&mut self, other: Verification) {
         self.different_topics.extend(other.different_topics);
+        self.unverifiable_topics.extend(other.unverifiable_topics);
         self.partitions += other.partitions;
         self.equal_batches += other.equal_batches;
         self.differences.extend(other.differences);

@@ -31,8 +31,12 @@ pub(super) const LARGE: [&str; 3] = [DescribeLinks::NAME, ReadMirrorBatches::NAM
 /// Returns `None` if the request is not about links.
 pub(super) async fn respond(call: &Call, request: &Request) -> Result<Option<Vec<u8>>, Refusal> {
     let needs = |what: &'static str| move |code| Refusal::new(code, format!("this needs {what}"));
+
+    // The coordinator of a link compares a former source with the promoted topics.
+    let is_read_by_broker = request.query == ReadMirrorBatches::NAME && call.may_as(ApiKey::Fetch, On::Cluster);
     match &*request.query {
         name if OF_BROKERS.contains(&name) => check_is_broker(call)?,
+        _ if is_read_by_broker => {}
         name if OF_OPERATORS.contains(&name) => {
             call.check_as(ApiKey::AlterReplicaLogDirs, On::Cluster).map_err(needs("Alter on the cluster"))?;
         }
@@ -45,6 +49,7 @@ pub(super) async fn respond(call: &Call, request: &Request) -> Result<Option<Vec
         _ => return Ok(None),
     }
     if request.query == ReadMirrorBatches::NAME
+        && !is_read_by_broker
         && let Ok(ReadMirrorBatches { topic, .. }) = serde_json::from_str(request.arguments.get())
     {
         call.check_as(ApiKey::Fetch, On::Topic(&topic)).map_err(needs("Read on the topic"))?;

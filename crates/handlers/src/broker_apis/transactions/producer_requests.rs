@@ -98,16 +98,6 @@ pub(super) fn check_not_reserved(call: &Call, transactional_id: &str) -> Result<
     }
 }
 
-/// A producer that comes from a link's source before the promotion must not renew a local transactional id with its id.
-pub(super) fn check_not_held(call: &Call, producer: Producer, group_id: &str) -> Result<(), ErrorCode> {
-    let operations = &call.broker.image().operations;
-    let is_held = || operations.linked_group(group_id).is_some_and(|group| group.state.is_held());
-    match producer.id < operations.shared_producer_ids_end() && is_held() {
-        true => Err(ErrorCode::CoordinatorNotAvailable),
-        false => Ok(()),
-    }
-}
-
 pub async fn add_partitions(call: Call) -> RequestResult {
     let request: AddPartitionsToTxnRequestView<'_> = call.request()?;
     if call.version < OF_BROKERS_SINCE {
@@ -217,10 +207,6 @@ pub async fn add_offsets(call: Call) -> RequestResult {
 
 async fn add_group(call: &Call, request: &AddOffsetsToTxnRequestView<'_>) -> ErrorCode {
     let who = producer(request.producer_id, request.producer_epoch);
-    if let Err(error) = check_not_held(call, who, request.group_id) {
-        return error;
-    }
-
     match offsets_partition(call, request.group_id).await {
         None => ErrorCode::CoordinatorNotAvailable,
         Some(index) => {

@@ -19,7 +19,7 @@ use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
 
 use super::producer_admission::admit;
-use super::producer_requests::{check_not_held, check_not_reserved};
+use super::producer_requests::check_not_reserved;
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
@@ -123,7 +123,6 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
     let partition = broker.replica(OFFSETS_TOPIC, index).ok().filter(|partition| partition.is_leader());
     let partition = partition.ok_or(ErrorCode::NotCoordinator)?;
     let producer = Producer { id: ProducerId(request.producer_id), epoch: ProducerEpoch(request.producer_epoch) };
-    check_not_held(call, producer, &request.group_id)?;
 
     let batch = ProducerBatch {
         id: producer.id,

@@ -249,7 +249,7 @@ impl Scenario {
         }
 
         let faults = self.begin_faults(&Site::BOTH);
-        self.change(self.standby(), &format!("link reverse {LINK} --yes")).await?;
+        self.change(self.standby(), &format!("link reverse {LINK} --accept-unverified --yes")).await?;
         faults.until_over().await;
         self.history.state().lost_site = None;
         if has_share_group { self.check_share_group().await } else { Ok(()) }

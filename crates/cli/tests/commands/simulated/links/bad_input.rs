@@ -245,6 +245,29 @@ fn health_reports_the_records_that_a_restored_source_takes_below_the_promotion_o
 }
 
 #[test]
+fn health_reports_such_records_although_no_coordinator_has_seen_them_arrive() {
+    for others in ["x", "x y z"] {
+        with_sites(1, &[], async move |east, west| {
+            east.ok("topic create orders -p 1").await;
+            east.ok("topic create shorter -p 1").await;
+            east.write("shorter", 0, "a").await;
+            let backup = back_up(&east).await;
+            for topic in ["orders", "shorter"] {
+                east.write(topic, 0, "a b c").await;
+            }
+            west.create_link().await;
+            west.ok("link failover dr").await;
+
+            west.stop(1).await;
+            restore(&east, backup).await;
+            east.write("orders", 0, others).await;
+            west.start([1]).await;
+            west.until_finding("link-writes-on-both-sides", &["other records of orders below", "link verify dr"]).await;
+        });
+    }
+}
+
+#[test]
 fn a_raise_of_delete_retention_does_not_hide_a_tombstone_that_a_waiting_mirror_has_missed() {
     with_sites(
         1,

@@ -135,6 +135,46 @@ fn a_table_keeps_its_position_in_a_former_source_with_only_a_marker_after_an_unc
     });
 }
 
+#[test]
+fn a_table_does_not_repeat_lost_records_that_return_after_it_has_read_others_at_their_offsets() {
+    for (others, has_mirrored_all) in [("x", true), ("x y z", true), ("x", false)] {
+        with_tiered_sites(async move |east, west, _| {
+            sim_cluster::fault_errors::OUTAGE.expect();
+            east.ok("topic create orders -p 1 --set ottla.table=raw --set min.insync.replicas=1").await;
+            east.ok("partition move orders --to 2,3 --force").await;
+            east.write("orders", 0, "a").await;
+            east.stop(3).await;
+            east.write("orders", 0, "b c").await;
+            west.create_link().await;
+            west.ok("link failover dr").await;
+            if !has_mirrored_all {
+                east.write("orders", 0, "tail").await;
+            }
+            let rows = flushed_rows(&east).await + others.split(' ').count() as i64;
+
+            swap_leader(&east, 2, 3).await;
+            expect_set_aside();
+            east.start([2]).await;
+            east.write("orders", 0, others).await;
+            assert_eq!(flushed_rows(&east).await, rows);
+
+            if !has_mirrored_all {
+                sim_cluster::expect_errors(&["a table has stopped"]);
+            }
+            east.ok("link reverse dr").await;
+            east.until_finding("mirror-stopped", &["orders"]).await;
+            east.ok("link repair dr orders").await;
+            west.write("orders", 0, "d").await;
+            east.catch_up().await;
+
+            match has_mirrored_all {
+                true => assert_eq!(flushed_rows(&east).await, rows + 1),
+                false => east.until_finding("table-stopped", &["may already have", "from offset 1 on"]).await,
+            }
+        });
+    }
+}
+
 /// Writes a marker to `east`, which has lost the last two of its table's three records, and makes it a mirror of `west`.
 async fn assert_table_survives_marker(east: &Cluster, west: &Cluster) {
     let (coordinator, end) = send_offset(east, "readers").await;
@@ -261,6 +301,10 @@ async fn send_offset(cluster: &Cluster, group: &str) -> (client::Connection, End
     session.metadata(client::Topics::None).await.unwrap();
     let coordinator = session.client().broker(id, client::Purpose::General).await.unwrap();
 
+    // The lookup creates the topic of the offsets, which must reach the other coordinator too.
+    let of_group = session.client().coordinator(group).await.unwrap().unwrap();
+    cluster.sleep(1).await;
+
     let init = InitProducerIdRequest {
         transactional_id: Some(transactional_id.clone()),
         transaction_timeout_ms: 900_000,
@@ -286,7 +330,6 @@ async fn send_offset(cluster: &Cluster, group: &str) -> (client::Connection, End
         topics: vec![TxnOffsetCommitRequestTopic { name: "orders".to_owned(), partitions, ..Default::default() }],
         ..Default::default()
     };
-    let of_group = session.client().coordinator(group).await.unwrap().unwrap();
     assert_eq!(of_group.call_within(&commit, 0..=3, TIMEOUT).await.unwrap().topics[0].partitions[0].error_code, 0);
 
     let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true, ..Default::default() };

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
-use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use protocol::end_txn_request::EndTxnRequest;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::compacted_sources::{CLEANER, compact, create_prices};
-use super::sites::{start_site, with_sites};
+use super::sites::{start_site, with_sites, with_sites_before_links};
 use crate::simulated::cluster::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,9 +59,10 @@ async fn produce_first_batch(cluster: &Cluster, topic: &str, value: &str, timest
 
 #[test]
 fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_the_same_id() {
-    with_sites(1, &[], async |old, new| {
+    with_sites_before_links(1, &[], async |old, new| {
         old.ok("topic create orders -p 1").await;
         take_producer_id(&new).await;
+        new.configure_links().await;
         new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
         new.create_link().await;
         new.ok("link promote dr").await;
@@ -91,11 +92,12 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
 #[test]
 fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() {
     for kind in ["CreateTime", "LogAppendTime"] {
-        with_sites(1, &[], async move |old, new| {
+        with_sites_before_links(1, &[], async move |old, new| {
             old.ok(&format!("topic create orders -p 1 --set message.timestamp.type={kind}")).await;
             let now_ms = old.env.clock.wall_ms();
             assert_eq!(produce_first_batch(&old, "orders", "a", now_ms).await, 0);
             take_producer_id(&new).await;
+            new.configure_links().await;
 
             new.create_link().await;
             new.ok("link promote dr").await;
@@ -108,8 +110,9 @@ fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() 
 
 #[test]
 fn a_batch_is_not_taken_for_the_retry_of_one_that_compaction_has_removed() {
-    with_sites(1, &CLEANER, async |_, new| {
+    with_sites_before_links(1, &CLEANER, async |_, new| {
         take_producer_id(&new).await;
+        new.configure_links().await;
         new.create_link().await;
         create_prices(&new).await;
 
@@ -124,12 +127,13 @@ fn a_batch_is_not_taken_for_the_retry_of_one_that_compaction_has_removed() {
 #[test]
 fn a_former_source_compares_only_the_ids_that_its_standby_had_used_before_the_link() {
     for (has_used_ids, error) in [(false, 0), (true, REFUSAL)] {
-        with_sites(1, &[], async move |east, west| {
+        with_sites_before_links(1, &[], async move |east, west| {
             east.ok("topic create orders -p 1").await;
-            assert_eq!(take_producer_id(&east).await, 0);
+            take_producer_id(&east).await;
             if has_used_ids {
                 take_producer_id(&west).await;
             }
+            tokio::join!(east.configure_links(), west.configure_links());
 
             west.create_link().await;
             switch_over(&east, &west).await;
@@ -156,65 +160,104 @@ fn the_producers_of_two_sources_may_share_an_id_here_and_at_the_standby() {
     }
 }
 
-/// Returns the producer id and epoch.
-async fn init_transactions(cluster: &Cluster, id: &str) -> (i64, i16) {
-    let connection = cluster.session().client().any().await.unwrap();
+#[test]
+fn clusters_that_are_configured_for_links_give_out_neither_kafka_s_producer_ids_nor_each_other_s() {
+    with_sites(3, &[], async |east, west| {
+        let (first, second) = tokio::join!(take_producer_id(&east), take_producer_id(&west));
+        assert!(first.min(second) > 1 << 48 && first.abs_diff(second) > 1 << 32, "{first} and {second}");
+
+        // So the link expires no transactional id.
+        let producer = init_transactions(&west, "billing").await;
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+        assert_eq!((add_group(&west, "billing", producer).await, commit(&west, "billing", producer).await), (0, 0));
+    });
+}
+
+async fn coordinator_of(cluster: &Cluster, id: &str) -> client::Connection {
+    let session = cluster.session();
     let lookup = FindCoordinatorRequest { key: id.to_owned(), key_type: 1, ..Default::default() };
-    connection.call_within(&lookup, 1..=3, TIMEOUT).await.unwrap();
+    let find = async || session.client().any().await.unwrap().call_within(&lookup, 1..=3, TIMEOUT).await.unwrap();
+    find().await;
     cluster.sleep(2).await;
 
+    session.metadata(client::Topics::None).await.unwrap();
+    session.client().broker(find().await.node_id, client::Purpose::General).await.unwrap()
+}
+
+/// Returns the producer id and epoch.
+async fn init_transactions(cluster: &Cluster, id: &str) -> (i64, i16) {
     let transactional_id = Some(id.to_owned());
     let request = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 600_000, ..Default::default() };
-    let response = connection.call_within(&request, 0..=2, TIMEOUT).await.unwrap();
+    let response = coordinator_of(cluster, id).await.call_within(&request, 0..=2, TIMEOUT).await.unwrap();
     assert_eq!(response.error_code, 0);
     (response.producer_id, response.producer_epoch)
 }
 
-async fn add_group(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16), group: &str) -> i16 {
-    let (transactional_id, group_id) = (id.to_owned(), group.to_owned());
+async fn add_group(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16)) -> i16 {
+    let (transactional_id, group_id) = (id.to_owned(), "local".to_owned());
     let request =
         AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id, ..Default::default() };
-    let connection = cluster.session().client().any().await.unwrap();
-    connection.call_within(&request, 0..=3, TIMEOUT).await.unwrap().error_code
+    coordinator_of(cluster, id).await.call_within(&request, 0..=3, TIMEOUT).await.unwrap().error_code
+}
+
+async fn commit(cluster: &Cluster, id: &str, (producer_id, producer_epoch): (i64, i16)) -> i16 {
+    let transactional_id = id.to_owned();
+    let request =
+        EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: true, ..Default::default() };
+    coordinator_of(cluster, id).await.call_within(&request, 0..=3, TIMEOUT).await.unwrap().error_code
+}
+
+/// Lets both clusters give the transactional id `billing` the same producer id and epoch, which it returns.
+async fn init_in_both(east: &Cluster, west: &Cluster) -> (i64, i16) {
+    let producer = init_transactions(east, "billing").await;
+    assert_eq!(init_transactions(west, "billing").await, producer);
+
+    for cluster in [east, west] {
+        cluster.ok("topic create first -p 1").await;
+        cluster.ok("group seek local --to 0 --topic first").await;
+        cluster.configure_links().await;
+    }
+    east.ok("topic create orders -p 1").await;
+    producer
 }
 
 #[test]
-fn a_moved_transactional_producer_is_not_taken_for_an_earlier_local_one_with_the_same_id() {
-    with_sites(1, &[], async |east, west| {
-        east.ok("topic create orders -p 1").await;
-        east.ok("group seek billing --to 0 --topic orders").await;
-        let tried = init_transactions(&west, "tried").await;
-        let running = init_transactions(&west, "running").await;
-        let restarted = init_transactions(&west, "restarted").await;
-        assert_eq!(init_transactions(&east, "tried").await, tried);
+fn a_moved_transactional_producer_is_not_taken_for_a_local_one_with_the_same_id() {
+    with_sites_before_links(3, &[], async |east, west| {
+        let producer = init_in_both(&east, &west).await;
+        assert_eq!((add_group(&west, "billing", producer).await, commit(&west, "billing", producer).await), (0, 0));
 
-        west.create_link().await;
-        assert_eq!(add_group(&west, "running", running, "local").await, 0);
-        assert!(init_transactions(&west, "restarted").await.0 > 1 << 48);
+        let created = west.expect("link create dr --topics orders --groups none", 0, "").await;
+        west.catch_up().await;
 
-        // The producer of east comes before the failover, and again after the link is gone.
-        let connection = west.session().client().any().await.unwrap();
-        let topic = AddPartitionsToTxnTopic { name: "orders".to_owned(), partitions: vec![0], ..Default::default() };
-        let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: "tried".to_owned(),
-            v3_and_below_producer_id: tried.0,
-            v3_and_below_producer_epoch: tried.1,
-            v3_and_below_topics: vec![topic],
-            ..Default::default()
-        };
-        let results = connection.call_within(&request, 0..=3, TIMEOUT).await.unwrap().results_by_topic_v3_and_below;
-        assert_eq!(results[0].results_by_partition[0].partition_error_code, ErrorCode::ConcurrentTransactions.code());
-        assert_eq!(add_group(&west, "tried", tried, "billing").await, ErrorCode::CoordinatorNotAvailable.code());
+        // The local producer tries to go on, and that of east comes here in the middle of a transaction.
+        let before_failover = (add_group(&west, "billing", producer).await, commit(&west, "billing", producer).await);
+        assert_eq!(add_group(&east, "billing", producer).await, 0);
         west.ok("link failover dr").await;
         west.ok("link delete dr").await;
 
-        let unknown = ErrorCode::InvalidProducerIdMapping.code();
-        assert_eq!(add_group(&west, "tried", tried, "local").await, unknown);
-        assert_eq!(add_group(&west, "restarted", restarted, "local").await, unknown);
-        assert_eq!(add_group(&west, "running", running, "local").await, 0);
+        let refusals = (ErrorCode::InvalidProducerIdMapping.code(), ErrorCode::InvalidTxnState.code());
+        assert_eq!((add_group(&west, "billing", producer).await, commit(&west, "billing", producer).await), refusals);
+        assert_eq!(before_failover, refusals);
+        assert!(created.err.contains("will expire the transactional ids billing here"), "{}", created.err);
 
-        let again = init_transactions(&west, "tried").await;
+        let again = init_transactions(&west, "billing").await;
         assert!(again.0 > 1 << 48);
-        assert_eq!(add_group(&west, "tried", again, "local").await, 0);
+        assert_eq!((add_group(&west, "billing", again).await, commit(&west, "billing", again).await), (0, 0));
+    });
+}
+
+#[test]
+fn a_link_is_not_created_while_a_transaction_is_open_that_it_would_abort() {
+    with_sites_before_links(3, &[], async |east, west| {
+        let producer = init_in_both(&east, &west).await;
+        assert_eq!(add_group(&west, "billing", producer).await, 0);
+
+        let create = "link create dr --topics orders --groups none";
+        west.expect(create, 1, "They have open transactions").await;
+        assert_eq!(commit(&west, "billing", producer).await, 0);
+        west.ok(create).await;
     });
 }

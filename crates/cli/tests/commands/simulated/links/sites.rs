@@ -29,6 +29,24 @@ pub fn with_sites(
     });
 }
 
+/// Like [`with_sites`], but the clusters count their producer ids from 0 until [`Cluster::configure_links`].
+pub fn with_sites_before_links(
+    brokers: i32,
+    keys: &'static [&'static str],
+    test: impl AsyncFnOnce(Cluster, Cluster) + Send + 'static,
+) {
+    simulate(async move |world| {
+        let [east, west] = ["east", "west"].map(|name| {
+            let mut nodes = configure(sim_cluster::Cluster::named(&world, name, brokers, brokers), brokers, keys);
+            nodes.base_keys.retain(|key| !key.starts_with("ottla.link.config.dir"));
+            Cluster::of(nodes)
+        });
+        tokio::join!(east.start(1..=brokers), west.start(1..=brokers));
+        write_link_files(&east, &west).await;
+        test(east, west).await;
+    });
+}
+
 /// Like [`with_sites`] with three brokers each. `east` has a bucket, to which it uploads within seconds.
 pub fn with_tiered_sites(test: impl AsyncFnOnce(Cluster, Cluster, SimulatedStore) + Send + 'static) {
     simulate(async move |world| {
@@ -55,16 +73,16 @@ pub async fn start_site(world: &World, name: &'static str, brokers: i32, keys: &
 pub async fn start_site_with_controller(world: &World, name: &'static str) -> Cluster {
     let mut nodes = sim_cluster::Cluster::named(world, name, 2, 1);
     nodes.first_separate_controller = Some(2);
-    let cluster = configure(nodes, 1, &[]);
+    let cluster = Cluster::of(configure(nodes, 1, &[]));
     cluster.start(1..=2).await;
     cluster
 }
 
 fn site(world: &World, name: &'static str, brokers: i32, keys: &[&str]) -> Cluster {
-    configure(sim_cluster::Cluster::named(world, name, brokers, brokers), brokers, keys)
+    Cluster::of(configure(sim_cluster::Cluster::named(world, name, brokers, brokers), brokers, keys))
 }
 
-fn configure(mut nodes: sim_cluster::Cluster, brokers: i32, keys: &[&str]) -> Cluster {
+fn configure(mut nodes: sim_cluster::Cluster, brokers: i32, keys: &[&str]) -> sim_cluster::Cluster {
     nodes.base_keys = vec![format!("ottla.link.config.dir={LINK_CONFIG_DIR}"), "ottla.balance.after.ms=-1".to_owned()];
     nodes.base_keys.push("ottla.registry.listener=0.0.0.0:8081".to_owned());
     for topic in ["offsets.topic", "transaction.state.log"] {
@@ -74,7 +92,7 @@ fn configure(mut nodes: sim_cluster::Cluster, brokers: i32, keys: &[&str]) -> Cl
         .base_keys
         .extend(["transaction.state.log.min.isr=1".to_owned(), format!("default.replication.factor={brokers}")]);
     nodes.base_keys.extend(keys.iter().map(|key| (*key).to_owned()));
-    Cluster::of(nodes)
+    nodes
 }
 
 /// Drops all packets between two clusters, until the world is healed.
@@ -216,6 +234,15 @@ impl Cluster {
 
     pub async fn schema_id(&self, subject: &str) -> i64 {
         self.json(&format!("schema get {subject}")).await["id"].as_i64().unwrap()
+    }
+
+    /// Restarts the brokers in turn with the directory of the link files.
+    pub async fn configure_links(&self) {
+        self.overrides.borrow_mut().push(format!("ottla.link.config.dir={LINK_CONFIG_DIR}"));
+        for id in self.hosts.keys() {
+            self.stop(*id).await;
+            self.start([*id]).await;
+        }
     }
 
     pub async fn create_link(&self) {

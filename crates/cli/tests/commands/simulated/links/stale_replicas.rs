@@ -187,6 +187,33 @@ fn a_transaction_that_a_failover_has_aborted_is_not_committed_by_a_replica_that_
 }
 
 #[test]
+fn a_truncation_that_a_failover_has_given_up_holds_for_a_replica_that_was_down_if_the_leader_has_applied_it() {
+    with_sites(3, &[], async |east, west| {
+        east.ok("topic create offline -p 1").await;
+        mirror(&east, &west, PLAIN).await;
+        place(&west).await;
+        west.ok("config set topic orders min.insync.replicas=2").await;
+
+        east.ok("partition move offline --to 3 --force").await;
+        east.stop(3).await;
+        east.begin_transaction("orders", "torn").await.commit_transaction().await.unwrap();
+        west.sleep(20).await;
+
+        // The leader truncates its log, and then waits for its ISR.
+        west.stop(3).await;
+        assert_ne!(west.run("link failover dr --wait 10s").await.code, 0);
+        west.ok("link failover dr --latest").await;
+        west.ok("config set topic orders min.insync.replicas=1").await;
+        west.sleep(5).await;
+        assert_eq!(west.records("orders").await, "0@0:a");
+
+        elect_stale_replica(&west).await;
+        west.write("orders", 0, "b").await;
+        assert_eq!(west.records("orders").await, "0@0:a 0@3:b");
+    });
+}
+
+#[test]
 fn a_lost_tail_does_not_return_from_a_replica_that_has_missed_the_reversal() {
     for configs in [PLAIN, COMPACTED, TIERED, &format!("{TIERED} --set local.retention.ms=1000")].map(str::to_owned) {
         with_tiered_sites(async move |east, west, _| {

@@ -251,10 +251,12 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
         west.ok("link failover dr").await;
         west.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
 
-        east.expect("link reverse dr --dry-run", 0, "verify dr --deep` there first").await;
+        for line in ["link reverse dr --dry-run", "link reverse dr"] {
+            east.expect(line, 1, "verify dr --deep` there first").await;
+        }
         west.expect("link verify dr --deep", 1, "prices").await;
 
-        east.expect("link reverse dr", 0, "before a verification").await;
+        east.expect("link reverse dr --accept-unverified", 0, "before a verification").await;
         east.until_finding("link-incomplete", &["prices", "failed over before a verification"]).await;
         east.expect("link verify dr --deep", 1, "tombstones there first").await;
         west.until("west has no problem", async || west.json("link status dr").await["problems"] == json!([])).await;
@@ -262,6 +264,26 @@ fn a_failover_before_a_verification_stays_in_health_and_passes_to_the_former_sou
         west.write("prices", 0, "a=").await;
         east.catch_up().await;
         east.ok("link verify dr --deep").await;
+        assert_eq!(east.json("link status dr").await["problems"], json!([]));
+    });
+}
+
+#[test]
+fn a_link_that_has_failed_over_before_a_verification_is_reversed_once_the_keys_are_right() {
+    with_sites(1, &QUICK_CLEANER, async |east, west| {
+        miss_tombstone(&east, &west).await;
+        west.catch_up().await;
+        west.ok("link failover dr").await;
+
+        // The refusal leaves the former source closed, with the copy that shows the difference.
+        east.expect("link reverse dr", 1, "--accept-unverified").await;
+        assert_eq!(east.phase().await, "demoted");
+        west.expect("link verify dr --deep", 1, "prices").await;
+
+        west.write("prices", 0, "a=").await;
+        west.ok("link verify dr --deep").await;
+        east.ok("link reverse dr").await;
+        east.catch_up().await;
         assert_eq!(east.json("link status dr").await["problems"], json!([]));
     });
 }
@@ -278,7 +300,7 @@ fn a_failover_to_a_mirror_with_offsets_that_were_given_up_stays_in_health() {
 
         east.ok("link failover dr").await;
         east.until_finding("link-incomplete", &["orders", "failed over before a verification"]).await;
-        west.expect("link reverse dr", 0, "before a verification").await;
+        west.expect("link reverse dr", 1, "before a verification").await;
     });
 }
 
