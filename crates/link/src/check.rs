@@ -76,6 +76,9 @@ impl Check {
         let reading = self.source.read(&source, &query).await?;
         self.check_internal_topics();
         self.check_names(&reading);
+        if let Some(obstacle) = Box::pin(self.source.find_unmirrored_schemas(settings, &source)).await? {
+            self.note(Severity::Error, format!("The link {obstacle}."));
+        }
         self.check_underscores(settings, &reading).await?;
         self.check_configs(&reading).await?;
         self.check_tiering(settings, &reading).await?;

@@ -33,6 +33,8 @@ pub struct LinkConfig {
     pub directory: Option<PathBuf>,
     /// `ottla.registry.topic`
     pub registry_topic: String,
+    /// Whether `ottla.registry.listener` is set.
+    pub serves_registry: bool,
     /// The memory for the responses of all sources together.
     pub fetch_bytes_max: usize,
 }

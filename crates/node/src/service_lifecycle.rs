@@ -282,6 +282,7 @@ fn link_config(shared: &SharedServer) -> LinkConfig {
     LinkConfig {
         directory: config.settings.text("ottla.link.config.dir").map(Into::into),
         registry_topic: config.registry.topic.clone(),
+        serves_registry: config.registry.listener.is_some(),
         fetch_bytes_max: shared.memory.link_bytes(),
     }
 }

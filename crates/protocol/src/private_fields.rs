@@ -174,7 +174,7 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ReadLagHistory", "Returns the history of the lag of the groups that a broker coordinates."),
     ("ReadLinkOffsets", "Asks a group coordinator for the stable offsets of a link's groups."),
     ("ReadLogBounds", "Asks a leader for log start offsets and high watermarks."),
-    ("ReadMirrorBatches", "Returns the checksums of a mirror's batches, or of its source's."),
+    ("ReadMirrorBatches", "Returns the checksums of a mirror's batches, or of its source's. Brokers may ask too."),
     ("ReadMirrors", "Asks a broker for the ends of the mirrors that it leads."),
     ("ReadRecordTimes", "Asks a leader when the records at some offsets were written."),
     ("ReadRecoveryPoint", "Asks a link's coordinator for the offsets of the last recovery point."),

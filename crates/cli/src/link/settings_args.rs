@@ -13,6 +13,10 @@ pub struct SettingsArgs {
     #[arg(long)]
     pub acls: bool,
 
+    /// Go on without the source's topic of schemas, although the registry here may have other schemas under the same ids
+    #[arg(long)]
+    own_schemas: bool,
+
     /// Most bytes a second that each broker fetches from the source, such as 50MiB
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     rate: Option<u64>,
@@ -50,6 +54,7 @@ impl SettingsArgs {
     pub fn applied_to(&self, earlier: Option<LinkSettings>) -> LinkSettings {
         let mut settings = self.patterns.applied_to(earlier);
         settings.copies_acls |= self.acls;
+        settings.has_own_schemas |= self.own_schemas;
         settings.bytes_per_second_max = self.rate.or(settings.bytes_per_second_max);
         settings.replication_factor = self.replication_factor.or(settings.replication_factor);
         if !self.set.is_empty() {
@@ -87,6 +92,7 @@ pub fn describe(settings: &LinkSettings, has_promoted: bool) -> String {
     let mut parts = vec![describe_selection(settings)];
     let acls = if has_promoted { "no ACLs since the first promotion" } else { "ACLs" };
     parts.extend(settings.copies_acls.then(|| acls.to_owned()));
+    parts.extend(settings.has_own_schemas.then(|| "own schemas".to_owned()));
     parts.extend(settings.bytes_per_second_max.map(|rate| format!("at most {}/s", crate::size(rate))));
     parts.extend(settings.replication_factor.map(|factor| format!("replication factor {factor}")));
     parts.extend(settings.topic_configs.iter().map(|(key, value)| format!("{key}={value}")));

@@ -55,6 +55,8 @@ pub(super) struct Unmirrored {
     pub deleted_topics: BTreeSet<String>,
     /// The selected topics that the link may not describe.
     pub hidden_topics: Vec<String>,
+    /// See [`crate::source::Source::find_unmirrored_schemas`].
+    pub schemas: Option<String>,
 }
 
 impl SourceSync {
@@ -80,6 +82,14 @@ impl SourceSync {
         if reading.shared_producer_ids_end > coordinator.context().image().operations.shared_producer_ids_end().0 {
             let (end, ceiling) = (reading.shared_producer_ids_end, reading.producer_id_ceiling);
             coordinator.update(vec![LinkUpdate::RaiseSharedProducerIdsEnd { end, ceiling }]).await?;
+        }
+        if is_due && let Some(cluster) = &coordinator.link.source {
+            // The recovery point does not depend on this.
+            let search = Box::pin(coordinator.source.find_unmirrored_schemas(&coordinator.link.settings, cluster));
+            let deadline = coordinator.context().now() + SEARCH_TIMEOUT;
+            if let Some(Ok(obstacle)) = before(&*coordinator.context().broker.env.clock, deadline, search).await {
+                self.unmirrored.schemas = obstacle;
+            }
         }
         if is_due && continuity.allows_acls() {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
@@ -378,6 +388,7 @@ impl Unmirrored {
                 some_of(&self.hidden_topics)
             ));
         }
+        sentences.extend(self.schemas.iter().map(|obstacle| format!("the link {link} {obstacle}")));
         sentences.extend(self.acls.iter().map(|reason| format!("the link {link} does not copy the ACLs: {reason}")));
         sentences
     }

@@ -61,6 +61,8 @@ pub struct LinkSettings {
     pub topics: NamePatterns,
     pub groups: NamePatterns,
     pub copies_acls: bool,
+    /// Whether the operator has accepted that this cluster's registry lacks the source's schemas, or has copied them.
+    pub has_own_schemas: bool,
     /// The most that each broker fetches from the source.
     pub bytes_per_second_max: Option<u64>,
     /// Without one, a mirror has as many replicas as its source, if there are enough brokers.

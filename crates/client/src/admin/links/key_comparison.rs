@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
+use env::collections::Collect;
 use private_api::links::{Extent, KeyDigest, Side};
 
 use super::mirror_reader::MirrorReader;
@@ -12,6 +13,7 @@ use crate::Error;
 const KEYS_MAX: usize = 500_000;
 /// How often the records beyond the compared offsets are read, since compaction goes on meanwhile.
 const TAIL_READS_MAX: usize = 3;
+const EXAMPLES_MAX: usize = 100;
 const SIDES: [Side; 2] = [Side::Mirror, Side::Source];
 
 #[derive(Default)]
@@ -21,8 +23,8 @@ pub(super) struct KeyComparison {
     /// The keys that differ, and that the source has written again in records which the mirror lacks. Its compaction may be
     /// the cause.
     pub undecided_count: u64,
-    /// The offset of a record whose key has another value on the other side.
-    pub example_offset: Option<i64>,
+    /// The lowest offsets of records whose key has another value on the other side.
+    pub example_offsets: BTreeSet<i64>,
 }
 
 /// `offsets` must end at or below the last stable offsets of both sides. With `waits` the mirror gets the session's timeout
@@ -46,7 +48,8 @@ pub(super) async fn compare(
         let mut different = values.into_differences();
         comparison.undecided_count += excuse_rewritten(reader, offsets.end, waits, &mut different).await?;
         comparison.different_count += different.len() as u64;
-        comparison.example_offset = comparison.example_offset.or(different.into_values().min());
+        comparison.example_offsets.extend(different.into_values());
+        comparison.example_offsets = comparison.example_offsets.into_iter().take(EXAMPLES_MAX).collect_set();
     }
     Ok(comparison)
 }

@@ -319,11 +319,12 @@ impl Verification {
                 self.keys += compared.key_count;
                 self.note_undecided(target, compared.undecided_count);
 
-                if let Some(offset) = compared.example_offset {
-                    let count = compared.different_count;
+                if compared.different_count > 0 {
+                    let offsets: Vec<String> = compared.example_offsets.iter().map(i64::to_string).collect();
+                    let (count, offsets) = (compared.different_count, offsets.join(", "));
                     let remedy = target.remedy().unwrap_or_else(|| PROMOTED_KEYS_REMEDY.to_owned());
                     let text = format!(
-                        "In {name} the last value differs for {count} of the keys, such as that of offset {offset}. {remedy}"
+                        "In {name} the last value differs for {count} of the keys, such as that of offset {offsets}. {remedy}"
                     );
                     self.add_difference(target, text);
                 }

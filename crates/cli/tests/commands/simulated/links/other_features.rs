@@ -443,6 +443,45 @@ fn the_undo_of_a_demotion_gives_the_registry_its_topic_back_only_if_the_demotion
 }
 
 #[test]
+fn a_link_does_not_leave_schemas_behind_whose_ids_mean_others_here() {
+    with_sites(1, &[], async |old, new| {
+        old.ok("topic create payments -p 1").await;
+        let id = old.register("Payment").await;
+        new.expect("link create dr --topics payments", 1, "add _schemas to --topics").await;
+
+        assert_eq!(new.register("Refund").await, id);
+        for line in ["link create dr", "link create dr --exclude-topics _schemas"] {
+            new.expect(line, 1, "may decode mirrored records with other schemas").await;
+        }
+
+        new.ok("schema release --yes").await;
+        new.ok("topic delete _schemas --yes").await;
+        new.create_link().await;
+        assert_eq!(new.schema_id("Payment").await, id);
+        new.ok("link promote dr").await;
+    });
+}
+
+#[test]
+fn schemas_that_the_source_gets_later_hold_the_promotion_back_until_they_are_given_up() {
+    with_sites(1, &[], async |old, new| {
+        old.ok("topic create payments -p 1").await;
+        new.register("Refund").await;
+        new.ok("link create dr --topics payments").await;
+
+        old.register("Payment").await;
+        new.until_finding("link-incomplete", &["other schemas", "--own-schemas"]).await;
+        for line in ["link promote dr --wait 10s", "link promote dr --topic payments --wait 10s"] {
+            let refused = new.run(line).await;
+            assert!(refused.code != 0 && refused.err.contains("other schemas"), "{}", refused.err);
+        }
+
+        new.ok("link alter dr --own-schemas").await;
+        new.ok("link promote dr").await;
+    });
+}
+
+#[test]
 fn health_does_not_advise_to_produce_what_a_repair_copies_again() {
     with_sites(1, &[], async |east, west| {
         east.ok("topic create orders -p 1").await;
