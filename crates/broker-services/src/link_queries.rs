@@ -17,6 +17,12 @@ pub trait LinkQueries: Send + Sync {
     /// Whether this broker has the file of a link, whose other cluster may be a standby of this one.
     fn has_link_file(&self) -> BoxedFuture<'_, bool>;
 
+    /// Whether a link may still bring schemas. Fails while the mirror of the registry's topic is incomplete or wrong.
+    fn may_bring_schemas(&self) -> Result<bool, String>;
+
+    /// Waits for some seconds until the registry's topic has all that the sources had at this time.
+    fn await_schemas(&self, since_ms: i64) -> BoxedFuture<'_, Result<(), String>>;
+
     fn notices(&self) -> Vec<Notice>;
 
     /// The links that this broker coordinates.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::BoxFuture;
+use env::sync::Mutex;
 use private_api::Query;
 use private_api::groups::{ReadRecordTimes, RecordTime};
 use private_api::tables::{PartitionEnds, ReadTableEnds, TablePosition};
@@ -26,12 +27,20 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// A read holds the memory of a file, which other tables wait for.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// A schema that is missed beyond these limits waits for a later recovery point than it must.
+const MISSED_MAX: usize = 10_000;
+const MISSED_MS_MAX: i64 = 600_000;
 pub const PARTITIONS_PER_QUERY_MAX: usize = 10_000;
 
 #[derive(Clone)]
 pub struct TableHost {
     broker: Arc<Broker>,
+    /// When each schema that a link may yet bring was first missed.
+    missed_ms: Arc<Mutex<BTreeMap<MissedSchema, i64>>>,
 }
+
+/// A subject, and the id unless it is the subject's latest version.
+type MissedSchema = (String, Option<SchemaId>);
 
 impl Host for TableHost {
     fn ends(&self, query: ReadTableEnds) -> BoxFuture<Vec<Option<PartitionEnds>>> {
@@ -48,13 +57,13 @@ impl Host for TableHost {
     }
 
     fn schemas(&self, ids: Vec<SchemaId>, subject: String) -> BoxFuture<Result<Vec<FoundSchema>, String>> {
-        let registry = self.broker.registry.clone();
-        Box::pin(async move { registry.schemas_for_broker(ids, subject).await })
+        let host = self.clone();
+        Box::pin(async move { host.find_schemas(ids, subject).await })
     }
 
     fn version_ids(&self, subject: String, count_max: usize) -> BoxFuture<Result<Vec<i32>, String>> {
-        let registry = self.broker.registry.clone();
-        Box::pin(async move { registry.version_ids_for_table(subject, count_max).await })
+        let host = self.clone();
+        Box::pin(async move { host.find_version_ids(subject, count_max).await })
     }
 
     fn retention_ms(&self, topic: TopicId, configured_ms: i64) -> Option<i64> {
@@ -69,7 +78,52 @@ impl Host for TableHost {
 
 impl TableHost {
     pub fn new(broker: Arc<Broker>) -> TableHost {
-        TableHost { broker }
+        TableHost { broker, missed_ms: Arc::default() }
+    }
+
+    async fn find_schemas(&self, ids: Vec<SchemaId>, subject: String) -> Result<Vec<FoundSchema>, String> {
+        let may_come = self.may_link_bring_schemas()?;
+        let found = self.broker.registry.schemas_for_broker(ids.clone(), subject.clone()).await?;
+        let unknown = ids.iter().zip(&found).filter(|(_, found)| may_come && found.is_err());
+
+        let missed: Vec<MissedSchema> = unknown.map(|(id, _)| (subject.clone(), Some(*id))).collect();
+        if missed.is_empty() {
+            return Ok(found);
+        }
+        self.await_link(missed).await?;
+        self.broker.registry.schemas_for_broker(ids, subject).await
+    }
+
+    async fn find_version_ids(&self, subject: String, count_max: usize) -> Result<Vec<i32>, String> {
+        let may_come = self.may_link_bring_schemas()?;
+        let found = self.broker.registry.version_ids_for_table(subject.clone(), count_max).await?;
+
+        // Only the latest version decodes records. The others are searched for aliases, also in subjects that do not exist.
+        if !(may_come && found.is_empty() && count_max == 1) {
+            return Ok(found);
+        }
+        self.await_link(vec![(subject.clone(), None)]).await?;
+        self.broker.registry.version_ids_for_table(subject, count_max).await
+    }
+
+    fn may_link_bring_schemas(&self) -> Result<bool, String> {
+        self.broker.links().map_or(Ok(false), |links| links.may_bring_schemas())
+    }
+
+    /// A recovery point may take longer than one call waits, so the next call waits for the same one.
+    async fn await_link(&self, missed: Vec<MissedSchema>) -> Result<(), String> {
+        let now_ms = self.broker.env.clock.wall_ms();
+        let since_ms = {
+            let mut missed_ms = self.missed_ms.lock();
+            let has_room = missed_ms.len() < MISSED_MAX;
+            missed_ms.retain(|_, since_ms| has_room && now_ms - *since_ms < MISSED_MS_MAX);
+            missed.iter().map(|it| *missed_ms.entry(it.clone()).or_insert(now_ms)).fold(i64::MIN, i64::max)
+        };
+
+        self.broker.links().ok_or("The broker is stopping.")?.await_schemas(since_ms).await?;
+        let mut missed_ms = self.missed_ms.lock();
+        missed.iter().for_each(|it| _ = missed_ms.remove(it));
+        Ok(())
     }
 
     fn channel(&self) -> &BrokerChannel {

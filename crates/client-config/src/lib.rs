@@ -64,6 +64,19 @@ pub fn read_file(
     Ok(ClientConfig { bootstrap, ca_file, security, rack, registry })
 }
 
+/// Returns the contents of the key stores and certificates that these properties name, so that a caller notices their
+/// renewal. A file that cannot be read is `None`. This blocks.
+pub fn read_tls_files(env: &Env, properties: &[u8], variables: &[(String, String)]) -> Vec<Option<Vec<u8>>> {
+    const STORES: [&str; 5] = ["keystore", "truststore", "certificate", "key", "ca"];
+    let host = Host::new(Some(&*env.disk), variables);
+    let Ok(properties) = ClientProperties::parse(properties, host, &["ssl."], &mut Vec::new()) else {
+        return Vec::new();
+    };
+
+    let read = |store| host.read(Path::new(properties.peek(&format!("ssl.{store}.location"))?)).ok();
+    STORES.map(read).into()
+}
+
 fn bootstrap_servers(bytes: &[u8], host: Host<'_>) -> Result<Option<String>, String> {
     let properties = ClientProperties::parse(bytes, host, &[BOOTSTRAP_KEY], &mut Vec::new())?;
     let Some(servers) = properties.given(BOOTSTRAP_KEY) else { return Ok(None) };

@@ -2,7 +2,8 @@
 //! the topic loses records. The controller never reads the topic: whoever claims it has checked its records.
 
 use metadata::schema_registry::{
-    CONTEXT_BYTES_MAX, CONTEXTS_MAX, RECOVERY_ID_GAP, floor_record, mark_record, owner_record, released_record,
+    CONTEXT_BYTES_MAX, CONTEXTS_MAX, FLOOR_MAX, RECOVERY_ID_GAP, floor_record, mark_record, owner_record,
+    released_record,
 };
 use metadata::{Resource, Topic};
 use private_api::admin_messages::{Preview, RegistryOperation, Response, SchemaIdMarks};
@@ -142,12 +143,11 @@ fn claim(
         draft.push(released_record(None));
     }
 
-    // The source of a link may have given out ids that were lost in the failover. Mirrored records can have them.
+    // A failover has skipped the ids that its source may have given out, but only beyond those that the metadata knew.
     let promotion = state.image.operations.linked_topic(topic.id).and_then(|linked| linked.promotion);
     if promotion.is_some_and(|promotion| promotion.is_failover) {
-        let stored = &state.image.operations;
-        let known = stored.schema_id_marks().map(|(_, id)| id).chain(marks.values().copied());
-        raise_floor(state, draft, known.fold(stored.schema_id_floor(), i32::max).saturating_add(RECOVERY_ID_GAP))?;
+        let highest = marks.values().copied().fold(0, i32::max);
+        raise_floor(state, draft, highest.saturating_add(RECOVERY_ID_GAP))?;
     }
     raise_marks(draft, marks)
 }
@@ -190,8 +190,6 @@ fn raise_marks(draft: &mut ImageDraft, marks: &SchemaIdMarks) -> Result<(), Resp
 }
 
 fn raise_floor(state: &ControllerState, draft: &mut ImageDraft, id: i32) -> Result<(), Response> {
-    // The floor never falls, so a typing error must not use up the ids of all contexts.
-    const FLOOR_MAX: i32 = 2_000_000_000;
     if !(1..=FLOOR_MAX).contains(&id) {
         return Err(refused(format!("The highest id to skip must be from 1 to {FLOOR_MAX}, not {id}.")));
     }

@@ -159,7 +159,7 @@ impl Context {
         Ok(refusals)
     }
 
-    async fn ask_controller(&self, operation: Operation) -> Result<Vec<String>, String> {
+    pub async fn ask_controller(&self, operation: Operation) -> Result<Vec<String>, String> {
         let outcome = self.broker.controller_channel.run(controller_channel::Purpose::Links, operation).await;
         let (code, response) = outcome.map_err(|error| format!("the active controller does not respond: {error}"))?;
         check_code("the active controller", code)?;

@@ -9,6 +9,7 @@ mod coordinator;
 mod group_offsets;
 mod mirrors;
 mod planted_bugs;
+mod schema_barrier;
 mod served_points;
 mod service;
 mod source;

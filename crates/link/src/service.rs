@@ -26,7 +26,7 @@ use crate::mirrors::Mirrors;
 use crate::served_points::{PointPacing, PointSteps};
 use crate::source::Source;
 use crate::task::Task;
-use crate::{batch_reads, check, group_offsets};
+use crate::{batch_reads, check, group_offsets, schema_barrier};
 
 pub struct Links {
     context: Arc<Context>,
@@ -224,6 +224,14 @@ impl LinkQueries for Links {
             };
             env::run_blocking(&*env.spawn, "link-config", list).await.unwrap_or(true)
         })
+    }
+
+    fn may_bring_schemas(&self) -> Result<bool, String> {
+        schema_barrier::links_with_schemas(&self.context, &self.context.image()).map(|links| !links.is_empty())
+    }
+
+    fn await_schemas(&self, since_ms: i64) -> BoxedFuture<'_, Result<(), String>> {
+        Box::pin(schema_barrier::pass(&self.context, since_ms))
     }
 
     fn notices(&self) -> Vec<Notice> {

@@ -13,6 +13,8 @@ pub const CONTEXTS_MAX: usize = 1_000;
 pub const CONTEXT_BYTES_MAX: usize = 255;
 /// How many ids of each context a quorum recovery skips, since the lost records may have reserved them.
 pub const RECOVERY_ID_GAP: i32 = 1_000_000;
+/// The floor never falls, so a typing error must not use up the ids of all contexts.
+pub const FLOOR_MAX: i32 = 2_000_000_000;
 
 const FLOOR: &str = "registry.floor";
 const MARK: &str = "registry.id.";

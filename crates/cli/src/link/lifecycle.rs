@@ -4,7 +4,7 @@ use client::Session;
 use client::admin::balancing::Refusal;
 use client::admin::links::{self, check};
 use private_api::health_codes::Severity;
-use private_api::links::{LinkChange, LinkSettings, SourceCluster};
+use private_api::links::{LinkChange, LinkSettings, Phase, SourceCluster};
 
 use super::settings_args::{self, SettingsArgs};
 use super::{ChangeDialog, LinkArgs};
@@ -136,6 +136,9 @@ impl Delete {
         let (name, change) = (dialog.name, LinkChange::Delete { deletes_mirrors: self.delete_mirrors });
         links::stored(session, name).await?.ok_or_else(|| links::no_such_link(name))?;
         dialog.preview(session, &change).await?;
+
+        let status = links::find(session, name).await.ok().filter(|status| status.link.phase == Phase::Promoted);
+        dialog.warn(status.into_iter().flat_map(|status| status.problems));
 
         dialog.note("Promoted topics and groups stay. Writes at the source are no longer noticed.")?;
         if dialog.approve(&format!("delete the link {name}"), true).await? {

@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Topic;
+use metadata::schema_registry::{FLOOR_MAX, RECOVERY_ID_GAP, released_record};
 use planted_bugs::planted;
 use private_api::links::{
     GroupState, Link, LinkedTopic, PROMOTION_EPOCH_GAP, Phase, Promotion, REVERSAL_EPOCH_GAP, TopicState, TopicVersion,
@@ -94,6 +95,12 @@ fn open_topic(
         }
     }
 
+    // The coordinator claims the registry's topic, unless an operator releases it from now on.
+    let is_released = draft.image().operations.registry_released() == Some(topic.id);
+    if is_released && state == TopicState::Promoted && link.is_atomic() {
+        draft.records.push(released_record(None));
+    }
+
     let had_stopped =
         matches!(linked.state, TopicState::Stopped(_) | TopicState::Truncating(TruncationPurpose::Repair));
     let promotion = Promotion {
@@ -121,6 +128,10 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
         _ => return Err(draft.wrong_phase(&link, "fail over")),
     };
 
+    if link.phase == Phase::Mirroring {
+        skip_schema_ids(draft);
+    }
+
     // This needs no coordinator, and waits for no partition that cannot apply its truncation.
     if keeps_latest {
         for (topic, linked) in draft.topics() {
@@ -136,6 +147,13 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
     }
     draft.set_link(Link { phase, is_paused: false, has_promoted: true, ..link });
     Ok(())
+}
+
+/// The source may have given out ids that were not mirrored, even its first ones. Running producers still use them.
+fn skip_schema_ids(draft: &mut ChangeDraft<'_>) {
+    let operations = &draft.image().operations;
+    let highest = operations.schema_id_marks().map(|(_, id)| id).fold(operations.schema_id_floor(), i32::max);
+    draft.raise_schema_id_floor(highest.saturating_add(RECOVERY_ID_GAP).min(FLOOR_MAX));
 }
 
 pub(super) fn start_drill(draft: &mut ChangeDraft<'_>) -> Result<(), String> {

@@ -11,6 +11,7 @@ mod local_groups;
 mod point;
 mod promotion;
 mod reader;
+mod registry_claim;
 mod source_sync;
 mod status;
 mod store;
@@ -92,6 +93,10 @@ struct State {
     grown_topics: BTreeSet<String>,
     /// The promoted partitions whose last batch at the source is not the one that was mirrored.
     diverged_partitions: BTreeSet<(String, i32)>,
+    /// The promoted topics that the former source does not let the link describe.
+    hidden_promoted_topics: Vec<String>,
+    /// Why the schema registry cannot claim its promoted topic.
+    claim_failure: Option<String>,
     /// The time for which queries have waited for a new point in vain.
     unanswered: Option<std::ops::Range<Instant>>,
     /// The recent sums of the lag, the oldest first.
@@ -133,6 +138,7 @@ impl Coordinator {
                 Box::pin(self.read_source()),
                 Box::pin(self.watch_mirrors()),
                 Box::pin(self.compare_former_source()),
+                Box::pin(self.claim_registry_topic()),
             ],
             Phase::Demoted => vec![Box::pin(self.watch_mirrors())],
             _ => vec![Box::pin(self.finish_phase())],

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use env::Instant;
 use env::collections::Collect;
+use metadata::links::Selection;
 use private_api::links::{NamePatterns, Phase, SourceReading, SourceTopic, TakeRecoveryPoint};
 
 use super::point::{PendingPoint, Point, partitions_of};
@@ -75,6 +76,13 @@ impl Coordinator {
         let still_for = note_stillness(stillness, &reading, began_at, context.now());
         if is_mirroring {
             sync.follow(self, &reading, began_at).await?;
+        } else {
+            let selection = Selection::of(&query.topics);
+            let unlisted = self.topics(&context.image()).into_iter().filter(|(name, (_, linked))| {
+                !reading.topics.contains_key(name) && selection.has_topic(name) && linked.promotion.is_some()
+            });
+            let hidden = self.source.hidden_among(unlisted.map(|(name, _)| name).collect(), &cluster.id).await?;
+            self.state.lock().hidden_promoted_topics = hidden;
         }
 
         let is_same = |name: &String, id: &Option<String>| reading.topics.get(name).is_some_and(|it| it.id == *id);

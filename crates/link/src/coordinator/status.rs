@@ -158,7 +158,7 @@ impl Coordinator {
             Phase::Demoted => notices.push(idle(&format!(
                 "this cluster is demoted; run `ottla link reverse {name}`, or `ottla link demote {name} --undo`"
             ))),
-            Phase::Promoted => notices.extend(Code::LinkIncomplete.notices(self.unverified_failover(&state, &topics))),
+            Phase::Promoted => self.note_promoted(&state, &topics, grace, &mut notices),
             phase => {
                 let obstacle = state.obstacle.as_ref().filter(|_| self.context().now().since(self.started_at) >= grace);
                 let escape =
@@ -256,6 +256,25 @@ impl Coordinator {
         }
 
         notices.extend(Code::LinkIncomplete.notices(state.unmirrored.sentences(name)));
+    }
+
+    fn note_promoted(&self, state: &State, topics: &LinkedTopics, grace: Duration, notices: &mut Vec<Notice>) {
+        let (name, now) = (self.name(), self.context().now());
+        let failure = state.source_failure.as_ref().filter(|(since, _)| now.since(*since) >= grace);
+        let hidden = (!state.hidden_promoted_topics.is_empty())
+            .then(|| format!("it may not describe {}", some_of(&state.hidden_promoted_topics)));
+        let unwatched = failure.map(|(_, reason)| reason.clone()).or(hidden).map(|reason| {
+            format!(
+                "the link {name} cannot tell whether its former source still takes records: {reason}. If that is shut down \
+                 for good, run `ottla link delete {name}`"
+            )
+        });
+
+        let unclaimed = state.claim_failure.as_ref().map(|reason| {
+            format!("the schema registry is read-only until `ottla schema claim` succeeds, which has failed: {reason}")
+        });
+        let texts = self.unverified_failover(state, topics).into_iter().chain(unwatched).chain(unclaimed);
+        notices.extend(Code::LinkIncomplete.notices(texts));
     }
 
     /// Returns a sentence for each cause.

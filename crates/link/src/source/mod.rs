@@ -35,7 +35,8 @@ pub(crate) struct Source {
 #[derive(Clone)]
 struct Opened {
     client: Client,
-    file: Arc<[u8]>,
+    /// The properties, and the key stores and certificates that they name.
+    files: Arc<(Vec<u8>, Vec<Option<Vec<u8>>>)>,
     read_at: Instant,
 }
 
@@ -89,7 +90,7 @@ impl Source {
         let (name, node) = (&self.name, self.context.broker.node_id);
         match error {
             CallError::Connect { kind: ConnectFailure::Authentication | ConnectFailure::Handshake, .. } => {
-                // A key store that the file names may be replaced while the file stays the same.
+                // A password or a keytab that the file names may be replaced while the file stays the same.
                 *self.opened.lock() = None;
                 format!("{error}; correct the security settings in {name}.properties of broker {node}")
             }
@@ -123,7 +124,7 @@ impl Source {
     }
 }
 
-/// Keeps the known client unless the file has changed (blocking).
+/// Keeps the known client unless one of its files has changed (blocking).
 fn open(
     env: &Env,
     path: &std::path::Path,
@@ -133,17 +134,20 @@ fn open(
 ) -> Result<Opened, String> {
     let in_file = |what: String| format!("{}: {what}", path.display());
     let host = config_keys::providers::Host::new(Some(&*env.disk), &[]);
-    let file: Arc<[u8]> = host.read(path).map_err(|error| in_file(error.to_string()))?.into();
-    if let Some(known) = known.filter(|known| known.file == file) {
+    let (properties, variables) =
+        (host.read(path).map_err(|error| in_file(error.to_string()))?, env::process::variables());
+    let tls_files = client_config::read_tls_files(env, &properties, &variables);
+    let files = Arc::new((properties, tls_files));
+    if let Some(known) = known.filter(|known| known.files == files) {
         return Ok(Opened { read_at, ..known });
     }
 
-    let config = client_config::read_file(env, path, &env::process::variables(), &mut Vec::new())?;
+    let config = client_config::read_file(env, path, &variables, &mut Vec::new())?;
     let servers = config.bootstrap?.ok_or_else(|| in_file("it has no bootstrap.servers".to_owned()))?;
     let bootstrap = Address::parse_list(&servers).map_err(|bad| in_file(bad.to_string()))?;
 
     let options = ConnectionOptions { client_id, request_timeout: REQUEST_TIMEOUT, ..ConnectionOptions::default() };
-    Ok(Opened { client: Client::new(config.security.secure(env), bootstrap, options), file, read_at })
+    Ok(Opened { client: Client::new(config.security.secure(env), bootstrap, options), files, read_at })
 }
 
 /// A topic id in its text form. Kafka before 2.8 has none.

@@ -146,6 +146,25 @@ fn a_topic_that_the_source_has_always_hidden_is_not_left_behind() {
 }
 
 #[test]
+fn a_promoted_link_says_when_it_cannot_see_what_its_former_source_takes() {
+    with_sites(1, &SASL, async |source, target| {
+        fill(&source).await;
+        source.ok("acl add --allow User:link --operation describe --cluster").await;
+        source.ok("acl add --allow User:link --operation read,describe-configs --topic orders").await;
+        use_password(&source, &target, "right-sesame").await;
+        target.create_link().await;
+        target.ok("link promote dr").await;
+
+        source.ok("acl remove --allow User:link --operation read,describe-configs --topic orders").await;
+        target.until_finding("link-incomplete", &["cannot tell whether", "may not describe orders"]).await;
+
+        use_password(&source, &target, "wrong-sesame").await;
+        target.until_finding("link-incomplete", &["cannot tell whether", "correct the security settings"]).await;
+        target.expect("link delete dr", 0, "cannot tell whether").await;
+    });
+}
+
+#[test]
 fn a_link_that_cannot_list_all_names_must_be_told_them() {
     with_sites(1, &SASL, async |source, target| {
         fill(&source).await;

@@ -482,6 +482,62 @@ fn schemas_that_the_source_gets_later_hold_the_promotion_back_until_they_are_giv
 }
 
 #[test]
+fn a_table_waits_for_the_schema_of_a_mirrored_record_but_not_for_one_that_the_source_lacks() {
+    with_tiered_sites(async |east, west, _| {
+        west.ok("topic create orders -p 1").await;
+        let first = west.register("Letter").await;
+        east.create_link().await;
+        east.ok("config set topic orders ottla.table=schema").await;
+
+        // The mirror of the schemas waits for its ISR, while that of the records goes on.
+        east.ok("partition move _schemas --to 2,3 --force").await;
+        east.ok("config set topic _schemas min.insync.replicas=2").await;
+        east.stop(3).await;
+        let second = west.register("Parcel").await;
+        let framed = |id: i64| format!("\0\0\0\0{}", char::from(id as u8));
+        west.write("orders", 0, &[first, second].map(framed).join(" ")).await;
+        east.sleep(15).await;
+        east.run("table flush orders --timeout 20s").await;
+
+        east.start([3]).await;
+        west.write("orders", 0, &framed(99)).await;
+        east.catch_up().await;
+        assert_eq!(flushed_rows(&east).await, 3);
+        let table = east.json("table describe orders").await;
+        assert_eq!(table["contents"]["failed_records"].to_string().trim_matches('"'), "1", "{table}");
+    });
+}
+
+#[test]
+fn the_registry_claims_its_topic_after_a_failover_whose_command_has_stopped_waiting() {
+    with_sites(3, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.register("Letter").await;
+        west.create_link().await;
+        west.ok("partition move orders --to 3 --force").await;
+
+        west.stop(3).await;
+        assert_ne!(west.run("link failover dr --wait 5s").await.code, 0);
+        west.start([3]).await;
+        west.sleep(30).await;
+        assert_eq!(west.register("Parcel").await, 1_000_002);
+    });
+}
+
+#[test]
+fn a_failover_skips_the_first_schema_ids_of_its_source_although_none_was_mirrored() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        disconnect(&east, &west);
+        assert_eq!(east.register("Letter").await, 1);
+
+        west.ok("link failover dr").await;
+        assert_eq!(west.register("Parcel").await, 1_000_001);
+    });
+}
+
+#[test]
 fn health_does_not_advise_to_produce_what_a_repair_copies_again() {
     with_sites(1, &[], async |east, west| {
         east.ok("topic create orders -p 1").await;
