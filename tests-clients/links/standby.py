@@ -13,12 +13,12 @@ from pathlib import Path
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "operations", "takeover")]
 
 from amounts import Amounts
-from guide import Step
+from guide import Step, directory_of
 from kafka_nodes import CACHE, eventually
 from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
 from records import PARTITIONS, Log, end_offsets, read_log
 from running_clients import java
-from standby_pair import ASSIGNMENT, StandbyPair
+from standby_pair import ASSIGNMENT, KEYS, StandbyPair
 
 
 class Application:
@@ -207,6 +207,53 @@ def a_cluster_that_has_lost_its_disks_becomes_the_standby_and_then_active(east: 
     expect_equal(east.consume("letters"), written, "the records of the new cluster")
 
 
+def write_certificate(path: Path, hosts: list[str]) -> str:
+    """Replaces the file with a new key and its self-signed certificate, and returns the certificate."""
+    names = ",".join(f"IP:{host}" for host in hosts)
+    command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={path.stem}",
+               "-addext", f"subjectAltName={names}", "-addext", "basicConstraints=critical,CA:FALSE", "-keyout", "-"]
+    pem = subprocess.run(command, capture_output=True, check=True, text=True).stdout
+    path.with_suffix(".new").write_text(pem)
+    path.with_suffix(".new").replace(path)
+    return pem[pem.index("-----BEGIN CERTIFICATE"):]
+
+
+def a_link_loads_its_renewed_certificate(east: Cluster) -> None:
+    def start_east() -> None:
+        (east.home / "clients.crt").write_text(write_certificate(east.home / "link.pem", hosts))
+        east.start_all()
+
+    west, hosts = east.another("west"), [east[node].host for node in east.first_nodes]
+    (east.home / "brokers.crt").write_text(write_certificate(east.home / "broker.pem", hosts))
+    stores = {"ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM"}
+
+    east.keys |= KEYS | stores | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL", "ssl.client.auth": "required",
+        "ssl.keystore.location": east.home / "broker.pem", "ssl.truststore.location": east.home / "clients.crt",
+    }
+    for node in (east[node] for node in east.first_nodes):
+        node.keys["listeners"] = f"PLAINTEXT://{node.address},CONTROLLER://{node.controller_address},SSL://{node.host}:21094"
+    start_east()
+
+    link = stores | {"bootstrap.servers": f"{hosts[0]}:21094", "security.protocol": "SSL",
+                     "ssl.keystore.location": east.home / "link.pem", "ssl.truststore.location": east.home / "brokers.crt"}
+    directory_of(west).mkdir()
+    (directory_of(west) / "dr.properties").write_text("".join(f"{key}={value}\n" for key, value in link.items()))
+    west.start_all(KEYS | {"ottla.link.config.dir": directory_of(west)})
+
+    east.create_topic("letters", ASSIGNMENT)
+    written = east.produce("letters", 10)
+    for words in (["create", "dr"], ["status", "dr", "--wait", "60s"]):
+        ran = west.ottla("link", *words)
+        expect(ran.returncode == 0, ran.stderr)
+
+    # From now on east trusts only the new certificate, as after the expiry of the old one.
+    east.stop(*east.first_nodes)
+    start_east()
+    written += east.produce("letters", 10)
+    wait_until(lambda: west.consume("letters") == written, "the mirror has the new records")
+
+
 if __name__ == "__main__":
     run(the_sums_of_kafka_streams_are_exact_after_a_drill_a_failover_and_a_failback,
-        a_cluster_that_has_lost_its_disks_becomes_the_standby_and_then_active, all_need=["plain"])
+        a_cluster_that_has_lost_its_disks_becomes_the_standby_and_then_active, a_link_loads_its_renewed_certificate, all_need=["plain"])
