@@ -3,6 +3,7 @@
 use private_api::health::Notice;
 use private_api::links::LinkStatus;
 use private_api::{QueryError, Request};
+use record::TopicPartition;
 
 use crate::future_combinators::BoxedFuture;
 
@@ -22,6 +23,9 @@ pub trait LinkQueries: Send + Sync {
 
     /// Waits for some seconds until the registry's topic has all that the sources had at this time.
     fn await_schemas(&self, since_ms: i64) -> BoxedFuture<'_, Result<(), String>>;
+
+    /// Lets health name a client whose batch was refused as if another producer had its id.
+    fn note_shared_producer_id(&self, partition: &TopicPartition, client: String);
 
     fn notices(&self) -> Vec<Notice>;
 

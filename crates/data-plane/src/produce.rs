@@ -133,7 +133,12 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                     let storage::AppendedBatch { end, epoch, .. } = appended;
                     produced.waits.push(PendingAppend { partition, end, epoch, outcome: Acknowledgement::Pending });
                 }
-                Err(refused) => refused.fill(call, response, &mut produced.response.node_endpoints),
+                Err(refused) => {
+                    refused.fill(call, response, &mut produced.response.node_endpoints);
+                    if let Ok(topic) = &known {
+                        shared_producer_ids::note_refusal(call, (&topic.name, index), &records, response.error_code);
+                    }
+                }
             }
         }
         if let (Ok(known), 1..) = (&known, topic_bytes) {

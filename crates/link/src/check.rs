@@ -29,6 +29,8 @@ use crate::task::concurrently;
 /// From how many topics the first batch is fetched, and from how many at a time.
 const FETCHED_TOPICS_MAX: usize = 1_000;
 const CONCURRENT_FETCHES_MAX: usize = 32;
+/// The permission type of an ACL that denies.
+const DENY: i8 = 2;
 /// A connection that the source's send buffer keeps below this rate is worth a warning.
 const SLOW_BYTES_PER_SECOND: f64 = 10.0 * 1024.0 * 1024.0;
 
@@ -64,7 +66,7 @@ impl Check {
         let lacks_delete_horizons = lacks_delete_horizons.map_err(|error| self.source.describe(&error))?;
         let source = SourceCluster { lacks_delete_horizons, ..self.identify(&cluster).await? };
         self.result.source = Some(source.clone());
-        self.check_transactional_ids(&source);
+        self.check_producer_ids(&source);
         let Some(settings) = settings else { return Ok(()) };
 
         let query = TakeRecoveryPoint {
@@ -135,13 +137,19 @@ impl Check {
 
     /// The creation of a link expires the transactional ids whose producer id the source may use too. Each broker names
     /// those that it coordinates.
-    fn check_transactional_ids(&mut self, source: &SourceCluster) {
+    fn check_producer_ids(&mut self, source: &SourceCluster) {
         let (context, image) = (self.source.context.clone(), self.source.context.image());
         if image.operations.link(&self.source.name).is_some() {
             return;
         }
 
         let common_end = source.common_producer_ids_end(image.next_producer_id.value());
+        if common_end > 0 {
+            let text = "Producers that run here may have the same ids as the source's. Two of those fail each other's sends \
+                        to a partition, so restart the producers here after the link is created, and before the source's move.";
+            self.note(Severity::Warning, text.to_owned());
+        }
+
         let expiring = image.operations.retired_producer_ids_end().0..common_end;
         let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id.0)) else {
             let node = context.broker.node_id;
@@ -309,7 +317,10 @@ impl Check {
             "The link copies no users, quotas, ACLs of the cluster resource, or IAM and RBAC rules. Create them here.";
         self.note(Severity::Info, own.to_owned());
         if !settings.copies_acls {
-            return;
+            return self.note(
+                Severity::Info,
+                "Without --acls the link copies no ACLs of topics and groups either.".to_owned(),
+            );
         }
 
         let local = catalog::local_acls(&self.source.context.image());
@@ -319,11 +330,15 @@ impl Check {
         };
         self.note(Severity::Info, format!("The link will create {} ACLs.", wanted.difference(&local).count()));
 
-        let deleted = some_of(local.difference(&wanted).filter(|_| !wanted.is_empty()).map(catalog::acl_name));
-        if !deleted.is_empty() {
+        let deleted = local.difference(&wanted).filter(|_| !wanted.is_empty());
+        let (denying, allowing): (Vec<_>, Vec<_>) = deleted.partition(|acl| acl.permission_type == DENY);
+        for (kind, acls) in
+            [("DENY ACLs", denying), ("ACLs", allowing)].into_iter().filter(|(_, acls)| !acls.is_empty())
+        {
+            let names = some_of(acls.into_iter().map(catalog::acl_name));
             self.note(
                 Severity::Warning,
-                format!("The link will delete the ACLs that only this cluster has: {deleted}."),
+                format!("The link will delete the {kind} that only this cluster has: {names}."),
             );
         }
     }

@@ -3,10 +3,12 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_services::Broker;
 use broker_services::future_combinators::BoxedFuture;
 use broker_services::link_queries::{LinkQueries, Visibility};
+use env::Instant;
 use env::sync::Mutex;
 use metadata::Update;
 use private_api::health::Notice;
@@ -18,7 +20,7 @@ use private_api::links::{
 };
 use private_api::{Query, QueryError, Request};
 use protocol::ErrorCode;
-use record::LeaderEpoch;
+use record::{LeaderEpoch, TopicPartition};
 
 use crate::context::{Context, LinkConfig};
 use crate::coordinator::{self, Coordinator};
@@ -28,12 +30,16 @@ use crate::source::Source;
 use crate::task::Task;
 use crate::{batch_reads, check, group_offsets, schema_barrier};
 
+const SHARED_ID_NOTICE_TIME: Duration = Duration::from_secs(60);
+
 pub struct Links {
     context: Arc<Context>,
     /// It is `None` before the start and after the stop.
     running: Mutex<Option<BTreeMap<String, RunningLink>>>,
     point_pacing: PointPacing,
     point_steps: PointSteps,
+    /// The last refusal of a shared producer id, and until when health names it.
+    shared_id_notice: Mutex<Option<(Instant, String)>>,
 }
 
 struct RunningLink {
@@ -58,6 +64,7 @@ impl Links {
             running: Mutex::default(),
             point_pacing: PointPacing::default(),
             point_steps: PointSteps::default(),
+            shared_id_notice: Mutex::default(),
         });
 
         let queries: Arc<dyn LinkQueries> = links.clone();
@@ -234,8 +241,18 @@ impl LinkQueries for Links {
         Box::pin(schema_barrier::pass(&self.context, since_ms))
     }
 
+    fn note_shared_producer_id(&self, partition: &TopicPartition, client: String) {
+        let text = format!(
+            "{partition} refuses batches of {client}, whose producer id another producer has probably got in another \
+             cluster; restart that client, which gives it a new id"
+        );
+        *self.shared_id_notice.lock() = Some((self.context.now() + SHARED_ID_NOTICE_TIME, text));
+    }
+
     fn notices(&self) -> Vec<Notice> {
         let mut notices: Vec<Notice> = self.coordinators().iter().flat_map(|it| it.notices()).collect();
+        let shared_id = self.shared_id_notice.lock().clone().filter(|(until, _)| self.context.now() < *until);
+        notices.extend(Code::ProducerIdShared.notices(shared_id.map(|(_, text)| text)));
 
         // One broker speaks for the links that nobody coordinates.
         let image = self.context.image();

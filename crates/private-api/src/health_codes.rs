@@ -130,6 +130,7 @@ codes! {
     LinkBehind "link-behind" Warning,
     MirrorStopped "mirror-stopped" Warning,
     LinkIncomplete "link-incomplete" Warning,
+    ProducerIdShared "producer-id-shared" Warning,
     LinkNotMirroring "link-not-mirroring" Info,
     MirrorRefusesProducers "mirror-refuses-producers" Info,
     // Settings and limits.

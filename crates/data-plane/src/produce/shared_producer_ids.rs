@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use metadata::Image;
 use protocol::ErrorCode;
-use record::{BatchView, Decompressor, Record, Records, TimestampType};
+use record::{BatchView, Decompressor, Record, Records, Sequence, TimestampType, TopicPartition};
 use replication::partition::Partition;
 use storage::AppendedBatch;
+use storage::producer_state::ProducerBatch;
+
+use crate::request_context::Call;
 
 /// A batch that decompresses to more is not compared.
 const BODY_BYTES_MAX: usize = 64 << 20;
@@ -33,6 +36,22 @@ pub async fn check_retry(
     match stored.and_then(|stored| is_same_batch(&batch, &stored)) {
         Some(true) => Ok(()),
         Some(false) | None => Err(ErrorCode::OutOfOrderSequenceNumber),
+    }
+}
+
+/// Reports the refusals that a producer gets from the state of another with its id, and hardly ever from its own.
+#[cold]
+pub fn note_refusal(call: &Call, (topic, index): (&str, i32), records: &[u8], error_code: i16) {
+    let Some(batch) = BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)) else { return };
+    let is_collision = error_code == ErrorCode::InvalidProducerEpoch.code()
+        || error_code == ErrorCode::OutOfOrderSequenceNumber.code() && batch.first_sequence == Sequence(0);
+    if !is_collision || batch.transactional || batch.id >= call.broker.image().operations.shared_producer_ids_end() {
+        return;
+    }
+
+    let client = format!("the client {:.100} at {}", call.client_id().escape_debug().to_string(), call.peer.host());
+    if let Some(links) = call.broker.links() {
+        links.note_shared_producer_id(&TopicPartition::new(topic, index), client);
     }
 }
 

@@ -5,11 +5,12 @@ use std::ops::Range;
 
 use env::collections::Collect;
 use private_api::links::{
-    DescribePromotedSide, LinkChange, LinkStatus, PromotedSide, SourcePromotion, TopicRepair, TopicState, TopicVersion,
-    Truncation,
+    DescribePromotedSide, Extent, LinkChange, LinkStatus, PromotedSide, Side, SourcePromotion, TopicRepair, TopicState,
+    TopicVersion, Truncation,
 };
 use record::TopicPartition;
 
+use super::mirror_reader::MirrorReader;
 use super::query_routing::ask_any;
 use super::truncation_plan::{SetAside, TruncationPlan};
 use crate::admin::log_end_offsets;
@@ -82,6 +83,11 @@ pub async fn plan(
             let has_other_records = epoch_ends.get(&id).is_some_and(|end| *end < promotion_offset.min(log.end));
             let promotion_offset = if has_other_records { 0 } else { promotion_offset };
 
+            // A restored cluster may have taken other batches below that offset, and a truncation removes whole ones.
+            let is_cut = demotion != Demotion::NotMade && (log.start + 1..log.end).contains(&promotion_offset);
+            let promotion_offset =
+                if is_cut { batch_start(session, &id, promotion_offset).await? } else { promotion_offset };
+
             // DeleteRecords has run here, and the other side had not followed it yet. After a failover its applications
             // may need those records again.
             let is_purged = !other.has_retention && other_log_start < log.start;
@@ -136,6 +142,13 @@ pub async fn plan(
 
 fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
     topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.index))
+}
+
+/// Where the local batch begins that has this offset. That is the offset itself if it lies in a gap.
+async fn batch_start(session: &Session, id: &TopicPartition, offset: i64) -> Result<i64, Error> {
+    let read = MirrorReader::new(session, &id.topic, id.partition).read(Side::Mirror, offset, Extent::OneBatch).await?;
+    let batch = read.batches.first().filter(|batch| batch.record_count > 0);
+    Ok(batch.map_or(offset, |batch| batch.base_offset.min(offset)))
 }
 
 async fn await_transactions(session: &Session, partitions: &[TopicPartition]) -> Result<(), Error> {

@@ -287,6 +287,28 @@ fn health_reports_such_records_although_no_coordinator_has_seen_them_arrive() {
 }
 
 #[test]
+fn a_reversal_lowers_a_group_to_the_start_of_a_batch_that_spans_the_promotion_offset() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        east.write("orders", 0, "a").await;
+        let backup = back_up(&east).await;
+        east.write("orders", 0, "b c").await;
+        west.create_link().await;
+        west.ok("link failover dr").await;
+
+        restore(&east, backup).await;
+        east.write("orders", 0, "x,y,z").await;
+        east.ok("group seek local --to end --topic orders").await;
+        expect_set_aside();
+        let reversal = east.json("link reverse dr --yes").await;
+
+        assert_mirrored(&west, &east, "orders").await;
+        assert_eq!(east.offsets("local").await, json!([1]));
+        assert_eq!(reversal["set_aside"][0]["records"], 3);
+    });
+}
+
+#[test]
 fn a_raise_of_delete_retention_does_not_hide_a_tombstone_that_a_waiting_mirror_has_missed() {
     with_sites(
         1,

@@ -64,6 +64,7 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
         take_producer_id(&new).await;
         new.configure_links().await;
         new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
+        new.expect("link check dr", 0, "restart the producers here").await;
         new.create_link().await;
         new.ok("link promote dr").await;
         new.ok("link delete dr").await;
@@ -80,6 +81,7 @@ fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_
                 assert_eq!(produce_first_batch(&new, topic, value, timestamp_ms).await, REFUSAL);
             }
             assert_eq!(new.records(topic).await, "0@0:local");
+            new.until_finding("producer-id-shared", &[topic, "restart that client"]).await;
 
             // Nothing tells a retry from another batch when the original is gone.
             new.ok(&format!("topic trim {topic} --to 1 --yes")).await;
