@@ -269,11 +269,12 @@ impl Coordinator {
                  for good, run `ottla link delete {name}`"
             )
         });
+        notices.extend(Code::LinkSourceFails.notices(unwatched));
 
         let unclaimed = state.claim_failure.as_ref().map(|reason| {
             format!("the schema registry is read-only until `ottla schema claim` succeeds, which has failed: {reason}")
         });
-        let texts = self.unverified_failover(state, topics).into_iter().chain(unwatched).chain(unclaimed);
+        let texts = self.unverified_failover(state, topics).into_iter().chain(unclaimed);
         notices.extend(Code::LinkIncomplete.notices(texts));
     }
 

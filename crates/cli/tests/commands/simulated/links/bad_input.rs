@@ -156,10 +156,10 @@ fn a_promoted_link_says_when_it_cannot_see_what_its_former_source_takes() {
         target.ok("link promote dr").await;
 
         source.ok("acl remove --allow User:link --operation read,describe-configs --topic orders").await;
-        target.until_finding("link-incomplete", &["cannot tell whether", "may not describe orders"]).await;
+        target.until_finding("link-source-fails", &["cannot tell whether", "may not describe orders"]).await;
 
         use_password(&source, &target, "wrong-sesame").await;
-        target.until_finding("link-incomplete", &["cannot tell whether", "correct the security settings"]).await;
+        target.until_finding("link-source-fails", &["cannot tell whether", "correct the security settings"]).await;
         target.expect("link delete dr", 0, "cannot tell whether").await;
     });
 }
