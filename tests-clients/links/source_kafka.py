@@ -57,7 +57,7 @@ class SourceKafka:
             admin = self.cluster.admin()
             try:
                 admin.elect_leaders(ElectionType.PREFERRED, None).result(RESPONSE_SECONDS)
-            except KafkaException:
+            except (KafkaException, TimeoutError):
                 return False
             return BROKERS[1] in {leader for leader, _ in self.cluster.partitions(topic)}
 
