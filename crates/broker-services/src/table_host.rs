@@ -39,8 +39,8 @@ pub struct TableHost {
     missed_ms: Arc<Mutex<BTreeMap<MissedSchema, i64>>>,
 }
 
-/// A subject, and the id unless it is the subject's latest version.
-type MissedSchema = (String, Option<SchemaId>);
+/// A schema id with its subject, which chooses the context.
+type MissedSchema = (String, SchemaId);
 
 impl Host for TableHost {
     fn ends(&self, query: ReadTableEnds) -> BoxFuture<Vec<Option<PartitionEnds>>> {
@@ -63,7 +63,11 @@ impl Host for TableHost {
 
     fn version_ids(&self, subject: String, count_max: usize) -> BoxFuture<Result<Vec<i32>, String>> {
         let host = self.clone();
-        Box::pin(async move { host.find_version_ids(subject, count_max).await })
+        Box::pin(async move {
+            // A record that names no schema was not written after any version, so no recovery point is awaited.
+            host.may_link_bring_schemas()?;
+            host.broker.registry.version_ids_for_table(subject, count_max).await
+        })
     }
 
     fn retention_ms(&self, topic: TopicId, configured_ms: i64) -> Option<i64> {
@@ -86,24 +90,12 @@ impl TableHost {
         let found = self.broker.registry.schemas_for_broker(ids.clone(), subject.clone()).await?;
         let unknown = ids.iter().zip(&found).filter(|(_, found)| may_come && found.is_err());
 
-        let missed: Vec<MissedSchema> = unknown.map(|(id, _)| (subject.clone(), Some(*id))).collect();
+        let missed: Vec<MissedSchema> = unknown.map(|(id, _)| (subject.clone(), *id)).collect();
         if missed.is_empty() {
             return Ok(found);
         }
         self.await_link(missed).await?;
         self.broker.registry.schemas_for_broker(ids, subject).await
-    }
-
-    async fn find_version_ids(&self, subject: String, count_max: usize) -> Result<Vec<i32>, String> {
-        let may_come = self.may_link_bring_schemas()?;
-        let found = self.broker.registry.version_ids_for_table(subject.clone(), count_max).await?;
-
-        // Only the latest version decodes records. The others are searched for aliases, also in subjects that do not exist.
-        if !(may_come && found.is_empty() && count_max == 1) {
-            return Ok(found);
-        }
-        self.await_link(vec![(subject.clone(), None)]).await?;
-        self.broker.registry.version_ids_for_table(subject, count_max).await
     }
 
     fn may_link_bring_schemas(&self) -> Result<bool, String> {

@@ -20,7 +20,11 @@ pub(crate) fn links_with_schemas(context: &Context, image: &Image) -> Result<Vec
     let Some(topic) = image.topics.by_name(name) else {
         let links = image.operations.links().filter(|(_, link)| link.phase == Phase::Mirroring);
         let selecting = links.filter(|(_, link)| Selection::of(&link.settings.topics).has_topic(name));
-        return Ok(selecting.map(|(link, _)| link.to_owned()).collect());
+        let listed = selecting.map(|(name, link)| match link.has_listed_topics {
+            true => Ok(name.to_owned()),
+            false => Err(format!("The link {name} has not listed its source's topics yet.")),
+        });
+        return listed.collect();
     };
 
     let Some(linked) = image.operations.linked_topic(topic.id) else { return Ok(Vec::new()) };

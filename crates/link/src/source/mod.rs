@@ -35,9 +35,15 @@ pub(crate) struct Source {
 #[derive(Clone)]
 struct Opened {
     client: Client,
-    /// The properties, and the key stores and certificates that they name.
-    files: Arc<(Vec<u8>, Vec<Option<Vec<u8>>>)>,
+    files: Arc<ClientFiles>,
     read_at: Instant,
+}
+
+#[derive(Eq, PartialEq)]
+struct ClientFiles {
+    properties: Vec<u8>,
+    /// The key stores and certificates that the properties name.
+    tls_files: Vec<Option<Vec<u8>>>,
 }
 
 impl Source {
@@ -134,10 +140,11 @@ fn open(
 ) -> Result<Opened, String> {
     let in_file = |what: String| format!("{}: {what}", path.display());
     let host = config_keys::providers::Host::new(Some(&*env.disk), &[]);
-    let (properties, variables) =
-        (host.read(path).map_err(|error| in_file(error.to_string()))?, env::process::variables());
+    let properties = host.read(path).map_err(|error| in_file(error.to_string()))?;
+    let variables = env::process::variables();
     let tls_files = client_config::read_tls_files(env, &properties, &variables);
-    let files = Arc::new((properties, tls_files));
+
+    let files = Arc::new(ClientFiles { properties, tls_files });
     if let Some(known) = known.filter(|known| known.files == files) {
         return Ok(Opened { read_at, ..known });
     }
