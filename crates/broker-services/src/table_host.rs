@@ -27,9 +27,8 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// A read holds the memory of a file, which other tables wait for.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// A schema that is missed beyond these limits waits for a later recovery point than it must.
+/// Beyond this many, the missed schemas are forgotten, and wait for a later recovery point than they must.
 const MISSED_MAX: usize = 10_000;
-const MISSED_MS_MAX: i64 = 600_000;
 pub const PARTITIONS_PER_QUERY_MAX: usize = 10_000;
 
 #[derive(Clone)]
@@ -107,8 +106,9 @@ impl TableHost {
         let now_ms = self.broker.env.clock.wall_ms();
         let since_ms = {
             let mut missed_ms = self.missed_ms.lock();
-            let has_room = missed_ms.len() < MISSED_MAX;
-            missed_ms.retain(|_, since_ms| has_room && now_ms - *since_ms < MISSED_MS_MAX);
+            if missed_ms.len() >= MISSED_MAX {
+                missed_ms.clear();
+            }
             missed.iter().map(|it| *missed_ms.entry(it.clone()).or_insert(now_ms)).fold(i64::MIN, i64::max)
         };
 

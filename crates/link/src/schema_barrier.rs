@@ -60,7 +60,7 @@ async fn find_late_link(context: &Context, since_ms: i64) -> Result<Option<Strin
         let image = context.image();
         let copy_id = image.linked_topic_by_name(&context.config.registry_topic).map(|(_, linked)| linked.copy_id);
         let in_point = point.topics.and_then(|topics| Some(topics.get(&context.config.registry_topic)?.copy_id));
-        if point.taken_ms <= Some(since_ms) || in_point != copy_id {
+        if point.taken_ms <= Some(since_ms) || in_point != copy_id || point.lacks_schemas {
             return Ok(Some(link));
         }
     }

@@ -238,9 +238,11 @@ impl Coordinator {
     }
 
     pub fn limits(&self, query: &ReadRecoveryPoint) -> Result<PointLimits, String> {
-        let (stored, revision) = {
-            let state = self.state.lock();
-            (state.stored.clone().ok_or("it is loading the recovery point")?, state.revision)
+        let (stored, revision, lacks_schemas) = {
+            let (state, name) = (self.state.lock(), &self.context().config.registry_topic);
+            let lacks_schemas =
+                state.unmirrored.topics.contains_key(name) || state.unmirrored.hidden_topics.contains(name);
+            (state.stored.clone().ok_or("it is loading the recovery point")?, state.revision, lacks_schemas)
         };
         let image = self.context().image();
 
@@ -257,7 +259,7 @@ impl Coordinator {
             Some((name.clone(), TopicLimits { copy_id: of_topic.copy_id, partitions: partitions.collect() }))
         };
         let topics = (query.revision != revision).then(|| stored.topics.iter().filter_map(limits_of).collect_map());
-        Ok(PointLimits { revision, taken_ms: stored.taken_ms, topics })
+        Ok(PointLimits { revision, taken_ms: stored.taken_ms, topics, lacks_schemas })
     }
 }
 

@@ -108,14 +108,20 @@ impl Coordinator {
             plan.obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Demoted));
         } else {
             let reads_chosen = |id: &String| reading.groups.get(id).is_some_and(|it| it.offsets.keys().any(is_chosen));
-            let Unmirrored { mut topics, mut groups, schemas, .. } = self.state.lock().unmirrored.clone();
+            let Unmirrored { mut topics, mut groups, .. } = self.state.lock().unmirrored.clone();
             let share_groups = groups.extract_if(.., |_, reason| reason == SHARE_GROUP_REASON).collect_map();
             topics.retain(|name, _| chosen.iter().any(|(chosen, _)| *chosen == name));
             groups.retain(|id, _| query.groups.contains(id) || reads_chosen(id));
 
             // The source does not tell which topics a share group reads.
             plan.warnings.splice(..0, Unmirrored { groups: share_groups, ..Unmirrored::default() }.omissions(name));
-            plan.obstacles.extend(Unmirrored { topics, groups, schemas, ..Unmirrored::default() }.omissions(name));
+            plan.obstacles.extend(Unmirrored { topics, groups, ..Unmirrored::default() }.omissions(name));
+        }
+        if let Some(cluster) = self.link.source.as_ref().filter(|_| plan.obstacles.is_empty()) {
+            let found = Box::pin(self.source.find_unmirrored_schemas(&self.link.settings, cluster)).await;
+            let obstacle =
+                found.unwrap_or_else(|reason| Some(format!("cannot look for its source's schemas: {reason}")));
+            plan.obstacles.extend(obstacle.map(|obstacle| format!("the link {name} {obstacle}")));
         }
         if is_whole && plan.obstacles.is_empty() {
             match self.source.check_no_hidden_name(&self.link.settings, reading).await {

@@ -40,6 +40,7 @@ pub(super) struct SourceSync {
     /// When the configs of all mirrors were last copied.
     copied_all_at: Option<Instant>,
     searched_at: Option<Instant>,
+    schemas_searched_at: Option<Instant>,
     /// When the first reading since the source's last absence has begun.
     returned_at: Option<Instant>,
     unmirrored: Unmirrored,
@@ -83,13 +84,8 @@ impl SourceSync {
             let (end, ceiling) = (reading.shared_producer_ids_end, reading.producer_id_ceiling);
             coordinator.update(vec![LinkUpdate::RaiseSharedProducerIdsEnd { end, ceiling }]).await?;
         }
-        if is_due && let Some(cluster) = &coordinator.link.source {
-            // The recovery point does not depend on this.
-            let search = Box::pin(coordinator.source.find_unmirrored_schemas(&coordinator.link.settings, cluster));
-            let deadline = coordinator.context().now() + SEARCH_TIMEOUT;
-            if let Some(Ok(obstacle)) = before(&*coordinator.context().broker.env.clock, deadline, search).await {
-                self.unmirrored.schemas = obstacle;
-            }
+        if is_due {
+            self.find_unmirrored_schemas(coordinator).await;
         }
         if is_due && continuity.allows_acls() {
             self.unmirrored.acls = follow_acls(coordinator, reading).await.err();
@@ -150,6 +146,24 @@ impl SourceSync {
             }
         }
         self.unmirrored.hidden_topics.retain(|name| !reading.topics.contains_key(name));
+    }
+
+    /// The recovery point does not depend on this, and a promotion searches again.
+    async fn find_unmirrored_schemas(&mut self, coordinator: &Coordinator) {
+        let now = coordinator.context().now();
+        let is_recent = self.schemas_searched_at.is_some_and(|at| now.since(at) < SEARCH_INTERVAL);
+        let Some(cluster) =
+            coordinator.link.source.as_ref().filter(|_| !is_recent || self.unmirrored.schemas.is_some())
+        else {
+            return;
+        };
+
+        self.schemas_searched_at = Some(now);
+        let search = Box::pin(coordinator.source.find_unmirrored_schemas(&coordinator.link.settings, cluster));
+        if let Some(Ok(obstacle)) = before(&*coordinator.context().broker.env.clock, now + SEARCH_TIMEOUT, search).await
+        {
+            self.unmirrored.schemas = obstacle;
+        }
     }
 
     async fn follow_topics(

@@ -1,7 +1,7 @@
 //! Finds schemas that a link leaves behind. The mirrored records have their ids, which the registry here gives to other
 //! schemas, so that they would be decoded into the wrong fields.
 use metadata::links::Selection;
-use private_api::links::{LinkSettings, NamePatterns, SourceCluster, TakeRecoveryPoint};
+use private_api::links::{LinkSettings, NamePatterns, SourceCluster, TakeRecoveryPoint, TopicState};
 
 use super::Source;
 
@@ -18,7 +18,7 @@ impl Source {
         let linked = image.linked_topic_by_name(name).map(|(_, linked)| linked);
 
         let is_mirrored = match &linked {
-            Some(linked) => linked.link == self.name,
+            Some(linked) => linked.link == self.name && image.operations.link(&self.name).is_some(),
             None => !exists_here && Selection::of(&settings.topics).has_topic(name),
         };
         if settings.has_own_schemas || is_mirrored || !(exists_here || config.serves_registry) {
@@ -27,9 +27,10 @@ impl Source {
 
         let topics = NamePatterns { included: vec![name.replace('.', "\\.")], excluded: Vec::new() };
         let query = TakeRecoveryPoint { name: self.name.clone(), topics, ..TakeRecoveryPoint::default() };
+        let mirror = linked.filter(|linked| linked.state != TopicState::Promoted);
         let has_other_schemas = match self.read(cluster, &query).await?.topics.get(name) {
-            // Another link may have the same source.
-            Some(found) if found.id.is_some() && linked.is_some_and(|it| it.source_id == found.id) => false,
+            // Another link may have the same source. After its promotion, both registries give out the next id.
+            Some(found) if found.id.is_some() && mirror.is_some_and(|it| it.source_id == found.id) => false,
             Some(found) => found.partitions.iter().any(|it| it.is_none_or(|it| it.high_watermark > 0)),
             // The log directories also show a topic that the link may not describe.
             None => self.topic_sizes().await?.is_some_and(|sizes| sizes.get(name).is_some_and(|size| *size > 0)),

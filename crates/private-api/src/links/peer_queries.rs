@@ -224,6 +224,9 @@ pub struct PointLimits {
     pub taken_ms: Option<i64>,
     /// By topic name, for the partitions that have a replica on the caller. It is `None` if the caller has the revision.
     pub topics: Option<BTreeMap<String, TopicLimits>>,
+    /// Whether the source has a topic of schemas which the link selects, and cannot mirror yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lacks_schemas: bool,
 }
 
 #[derive(Clone, Deserialize, Serialize)]

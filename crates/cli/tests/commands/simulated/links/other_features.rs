@@ -459,6 +459,12 @@ fn a_link_does_not_leave_schemas_behind_whose_ids_mean_others_here() {
         new.create_link().await;
         assert_eq!(new.schema_id("Payment").await, id);
         new.ok("link promote dr").await;
+
+        // From now on both registries give out the same ids, which matters to a later wave.
+        new.ok("link delete dr").await;
+        assert_eq!(old.register("Invoice").await, new.register("Credit").await);
+        old.ok("topic create invoices -p 1").await;
+        new.expect("link create dr --topics invoices", 1, "may decode mirrored records with other schemas").await;
     });
 }
 
