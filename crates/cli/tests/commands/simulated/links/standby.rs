@@ -393,12 +393,13 @@ fn a_cluster_becomes_a_standby_again_after_a_failover_that_is_called_off() {
 
             west.ok("link delete dr").await;
             west.ok("schema release --yes").await;
+            west.expect("link create dr", 1, "may decode mirrored records with other schemas").await;
+            west.ok("topic delete _schemas --yes").await;
             if !deletes_first {
                 west.expect("link create dr", 0, "a topic of that name exists here").await;
                 west.until_finding("link-incomplete", &["orders"]).await;
             }
             west.ok("topic delete orders").await;
-            west.ok("topic delete _schemas --yes").await;
             west.ok("link create dr").await;
 
             west.sleep(20).await;
