@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::future::poll_fn;
+use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::harness::CommandOutput;
 const TOPICS: u64 = 12;
 /// The most runs of the command for one topic.
 const RUNS_MAX: usize = 30;
+const ENDLESS: &str = "the repair does not end";
 /// Logs that have shown a fault.
 const KNOWN_LOGS: [&str; 3] = [
     "p z | y x yA! | p x! zC z y z zC! | p z x! | p xC! p | y zA! yC z zA p",
@@ -185,7 +187,7 @@ impl<'a> Case<'a> {
 
         self.run(&format!("topic describe {}", self.topic)).await;
         self.run("cluster health").await;
-        Err("the repair does not end".to_owned())
+        Err(ENDLESS.to_owned())
     }
 
     /// Adjacent damaged records in the last leader's journal leave the ends of its logs unknown.
@@ -283,6 +285,27 @@ fn the_repair_ends_after_an_unclean_election_if_the_last_leader_s_end_is_unknown
     repair_topics(2027010204303768);
 }
 
+/// Adjacent damaged records in all journals leave the ends of logs unknown. Only health has the remedy for that.
+async fn accept_loss_if_asked(cluster: &Cluster) -> bool {
+    if !cluster.run("cluster health").await.out.contains("create the file accept-loss there and restart") {
+        return false;
+    }
+
+    for id in 1..=3 {
+        cluster.stop(id).await;
+        let path = Path::new(sim_cluster::DATA).join("accept-loss");
+        env::disk::replace_file(&cluster.hosts[&id].disk(), &path, b"").unwrap();
+        cluster.start([id]).await;
+        cluster.sleep(15).await;
+    }
+    true
+}
+
+#[test]
+fn the_repair_ends_after_the_loss_is_accepted_if_no_replica_knows_the_end_of_its_log() {
+    repair_topics(2027010516285146);
+}
+
 fn repair_topics(first_seed: u64) {
     println!("OTTLA_SEED={first_seed}");
     with_brokers(3, &[], async move |cluster| {
@@ -291,7 +314,14 @@ fn repair_topics(first_seed: u64) {
         cases.iter_mut().for_each(Case::back_up);
         cluster.lose_batches(|broker| cases.iter().flat_map(|case| case.lost_headers(broker)).collect()).await;
 
-        assert_all_pass(&cases, join_all(cases.iter().map(Case::repair)).await);
+        let mut results = join_all(cases.iter().map(Case::repair)).await;
+        if results.iter().any(Result::is_err) && accept_loss_if_asked(&cluster).await {
+            for (case, result) in cases.iter().zip(&mut results).filter(|(_, it)| **it == Err(ENDLESS.to_owned())) {
+                *result = case.follow_hints().await;
+            }
+        }
+
+        assert_all_pass(&cases, results);
         assert_all_pass(&cases, join_all(cases.iter().map(Case::check_each_replica)).await);
     });
 }
