@@ -19,6 +19,12 @@ fn other_voters(state: &ControllerState) -> impl Iterator<Item = BrokerId> {
     state.quorum.voters.iter().copied().filter(|id| *id != state.options.node_id)
 }
 
+/// A voter that has not told its release yet, as while a new cluster starts.
+pub fn unregistered_voter(state: &ControllerState) -> Option<BrokerId> {
+    other_voters(state)
+        .find(|id| state.image.controllers.find(*id).is_none() && state.image.brokers.find(*id).is_none())
+}
+
 /// Returns the reason, with the remedy, if a node would not protect the schema registry's topic. A broker that is being
 /// drained counts too, since it may still lead that topic.
 pub fn check_schema_registry(state: &ControllerState) -> Result<(), String> {

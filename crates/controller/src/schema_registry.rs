@@ -112,6 +112,11 @@ fn claim(
         )),
         None => {}
     }
+    if let Some(voter) = release_gate::unregistered_voter(state).filter(|_| reasons.is_empty()) {
+        let reason =
+            format!("Controller {voter} has not registered. Start it, or upgrade it if it runs an older release.");
+        return Err(Response::Refused { reasons: vec![reason], is_retriable: true });
+    }
     reasons.extend(release_gate::check_schema_registry(state).err());
     if let Err(error) = links::check_not_linked(&state.image, name, "be the one that the schema registry writes to") {
         reasons.extend(error.message);

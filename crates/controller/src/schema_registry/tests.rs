@@ -177,6 +177,15 @@ fn a_claim_names_the_nodes_to_upgrade() {
 }
 
 #[test]
+fn a_claim_waits_for_a_voter_that_has_not_registered_yet() {
+    let mut world = cluster();
+    world.state.quorum.voters.extend([BrokerId(7)]);
+    assert_refused(claim(&mut world, "s"), true, "Controller 7 has not registered");
+    world.start_voter(7, *ottla_version::LEVELS.end());
+    accepted(claim(&mut world, "s"));
+}
+
+#[test]
 fn nothing_is_granted_while_a_takeover_is_open() {
     let mut world = claimed();
     let mut request = registration(BrokerId(14), 1, -1);
