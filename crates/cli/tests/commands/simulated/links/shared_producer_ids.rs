@@ -131,7 +131,7 @@ fn a_former_source_compares_only_the_ids_that_its_standby_had_used_before_the_li
     for (has_used_ids, error) in [(false, 0), (true, REFUSAL)] {
         with_sites_before_links(1, &[], async move |east, west| {
             east.ok("topic create orders -p 1").await;
-            take_producer_id(&east).await;
+            assert_eq!(take_producer_id(&east).await, 0);
             if has_used_ids {
                 take_producer_id(&west).await;
             }
