@@ -1,9 +1,10 @@
 //! How request handlers, health and metrics reach the cluster links of their broker. The crate `link`, which is a higher
 //! layer, implements this.
+use env::Instant;
 use private_api::health::Notice;
 use private_api::links::LinkStatus;
 use private_api::{QueryError, Request};
-use record::TopicPartition;
+use record::{ProducerId, TopicPartition};
 
 use crate::future_combinators::BoxedFuture;
 
@@ -22,10 +23,13 @@ pub trait LinkQueries: Send + Sync {
     fn may_bring_schemas(&self) -> Result<bool, String>;
 
     /// Waits for some seconds until the registry's topic has all that the sources had at this time.
-    fn await_schemas(&self, since_ms: i64) -> BoxedFuture<'_, Result<(), String>>;
+    fn await_schemas(&self, since: Instant) -> BoxedFuture<'_, Result<(), String>>;
 
     /// Lets health name a client whose batch was refused as if another producer had its id.
     fn note_shared_producer_id(&self, partition: &TopicPartition, client: String);
+
+    /// Lets health name a client that has written with a producer id which a link's source may use too.
+    fn note_watched_producer_id(&self, id: ProducerId, topic: &str, client: &dyn Fn() -> String);
 
     fn notices(&self) -> Vec<Notice>;
 

@@ -2,6 +2,7 @@
 //! The unused rest of a block is lost when the broker restarts.
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use metadata::Image;
 use protocol::ErrorCode;
@@ -15,11 +16,21 @@ pub struct ProducerIds {
     controller: Arc<ControllerChannel>,
     /// The unused ids of the current block. The lock is held while the next block is requested.
     block: Mutex<Range<i64>>,
+    /// Health names a producer that writes with an id below this one. It is 0 unless a link's source may use such ids.
+    watched_end: AtomicI64,
 }
 
 impl ProducerIds {
     pub fn new(controller: Arc<ControllerChannel>) -> Self {
-        Self { controller, block: Mutex::new(0..0) }
+        Self { controller, block: Mutex::new(0..0), watched_end: AtomicI64::new(0) }
+    }
+
+    pub fn watch_below(&self, end: ProducerId) {
+        self.watched_end.store(end.0, Ordering::Relaxed);
+    }
+
+    pub fn watched(&self) -> Range<ProducerId> {
+        ProducerId(0)..ProducerId(self.watched_end.load(Ordering::Relaxed))
     }
 
     /// Returns the next producer id, and requests a new block from the controller if necessary.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::BoxFuture;
 use env::sync::Mutex;
+use env::{BoxFuture, Instant};
 use private_api::Query;
 use private_api::groups::{ReadRecordTimes, RecordTime};
 use private_api::tables::{PartitionEnds, ReadTableEnds, TablePosition};
@@ -27,19 +27,19 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// A read holds the memory of a file, which other tables wait for.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Beyond this many, the missed schemas are forgotten, and wait for a later recovery point than they must.
-const MISSED_MAX: usize = 10_000;
+/// Beyond this many, the unknown schemas are forgotten, and wait for a later recovery point than they must.
+const UNKNOWN_MAX: usize = 10_000;
 pub const PARTITIONS_PER_QUERY_MAX: usize = 10_000;
 
 #[derive(Clone)]
 pub struct TableHost {
     broker: Arc<Broker>,
-    /// When each schema that a link may yet bring was first missed.
-    missed_ms: Arc<Mutex<BTreeMap<MissedSchema, i64>>>,
+    /// When the registry was first asked in vain for each schema that a link may yet bring.
+    unknown_since: Arc<Mutex<BTreeMap<UnknownSchema, Instant>>>,
 }
 
 /// A schema id with its subject, which chooses the context.
-type MissedSchema = (String, SchemaId);
+type UnknownSchema = (String, SchemaId);
 
 impl Host for TableHost {
     fn ends(&self, query: ReadTableEnds) -> BoxFuture<Vec<Option<PartitionEnds>>> {
@@ -81,7 +81,7 @@ impl Host for TableHost {
 
 impl TableHost {
     pub fn new(broker: Arc<Broker>) -> TableHost {
-        TableHost { broker, missed_ms: Arc::default() }
+        TableHost { broker, unknown_since: Arc::default() }
     }
 
     async fn find_schemas(&self, ids: Vec<SchemaId>, subject: String) -> Result<Vec<FoundSchema>, String> {
@@ -89,11 +89,11 @@ impl TableHost {
         let found = self.broker.registry.schemas_for_broker(ids.clone(), subject.clone()).await?;
         let unknown = ids.iter().zip(&found).filter(|(_, found)| may_come && found.is_err());
 
-        let missed: Vec<MissedSchema> = unknown.map(|(id, _)| (subject.clone(), *id)).collect();
-        if missed.is_empty() {
+        let unknown: Vec<UnknownSchema> = unknown.map(|(id, _)| (subject.clone(), *id)).collect();
+        if unknown.is_empty() {
             return Ok(found);
         }
-        self.await_link(missed).await?;
+        self.await_link(unknown).await?;
         self.broker.registry.schemas_for_broker(ids, subject).await
     }
 
@@ -102,19 +102,19 @@ impl TableHost {
     }
 
     /// A recovery point may take longer than one call waits, so the next call waits for the same one.
-    async fn await_link(&self, missed: Vec<MissedSchema>) -> Result<(), String> {
-        let now_ms = self.broker.env.clock.wall_ms();
-        let since_ms = {
-            let mut missed_ms = self.missed_ms.lock();
-            if missed_ms.len() >= MISSED_MAX {
-                missed_ms.clear();
+    async fn await_link(&self, unknown: Vec<UnknownSchema>) -> Result<(), String> {
+        let now = self.broker.env.clock.now();
+        let since = {
+            let mut unknown_since = self.unknown_since.lock();
+            if unknown_since.len() >= UNKNOWN_MAX {
+                unknown_since.clear();
             }
-            missed.iter().map(|it| *missed_ms.entry(it.clone()).or_insert(now_ms)).fold(i64::MIN, i64::max)
+            unknown.iter().map(|it| *unknown_since.entry(it.clone()).or_insert(now)).max().unwrap_or(now)
         };
 
-        self.broker.links().ok_or("The broker is stopping.")?.await_schemas(since_ms).await?;
-        let mut missed_ms = self.missed_ms.lock();
-        missed.iter().for_each(|it| _ = missed_ms.remove(it));
+        self.broker.links().ok_or("The broker is stopping.")?.await_schemas(since).await?;
+        let mut unknown_since = self.unknown_since.lock();
+        unknown.iter().for_each(|it| _ = unknown_since.remove(it));
         Ok(())
     }
 

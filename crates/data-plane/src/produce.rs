@@ -124,6 +124,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                     if appended.adds_state {
                         refused_producers::note_added(call);
                     }
+                    shared_producer_ids::note_append(call, &partition.name().topic, &records);
                     topic_bytes += records.len() as u64;
                     topic_records += (appended.last_offset.next().0 - appended.base_offset.0) as u64;
                     response.base_offset = appended.base_offset.0;

@@ -8,7 +8,7 @@ use client::{CallError, Client, Cluster, Purpose, Topics};
 use coordinator::transaction::TransactionState;
 use env::join::BoxedFuture;
 use metadata::links::Selection;
-use metadata::{GROUP_METADATA_TOPIC, Resource, TRANSACTION_STATE_TOPIC};
+use metadata::{GROUP_METADATA_TOPIC, Permission, Resource, TRANSACTION_STATE_TOPIC};
 use private_api::health_codes::Severity;
 use private_api::links::{
     CheckLink, Extent, GROUPS_MAX, LinkCheck, LinkSettings, PARTITIONS_MAX, Phase, PromotedSide, PromotedTopic,
@@ -23,14 +23,13 @@ use crate::context::{Context, some_of};
 use crate::coordinator::{SHARE_GROUP_REASON, obstacle_to_mirror};
 use crate::mirrors::COMPACTED_LAG_MS_MIN;
 use crate::source::offsets::SourcePosition;
+use crate::source::schemas::has_schema_ids;
 use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced, promotion_order};
 use crate::task::concurrently;
 
 /// From how many topics the first batch is fetched, and from how many at a time.
 const FETCHED_TOPICS_MAX: usize = 1_000;
 const CONCURRENT_FETCHES_MAX: usize = 32;
-/// The permission type of an ACL that denies.
-const DENY: i8 = 2;
 /// A connection that the source's send buffer keeps below this rate is worth a warning.
 const SLOW_BYTES_PER_SECOND: f64 = 10.0 * 1024.0 * 1024.0;
 
@@ -84,7 +83,8 @@ impl Check {
         self.check_underscores(settings, &reading).await?;
         self.check_configs(&reading).await?;
         self.check_tiering(settings, &reading).await?;
-        self.check_records(&reading).await?;
+        let with_schema_ids = self.check_records(&reading).await?;
+        Box::pin(self.check_registry(settings, &source, &with_schema_ids)).await?;
         self.check_acls(settings).await;
         let share_groups = some_of(self.source.share_groups(&Selection::of(&settings.groups)).await?);
         if !share_groups.is_empty() {
@@ -143,13 +143,13 @@ impl Check {
             return;
         }
 
-        let common_end = source.common_producer_ids_end(image.next_producer_id.value());
-        if common_end > 0 {
-            let text = "Producers that run here may have the same ids as the source's. Two of those fail each other's sends \
-                        to a partition, so restart the producers here after the link is created, and before the source's move.";
+        if image.may_share_producer_ids(source) {
+            let text = "Producers that run here may have the same ids as the source's, so restart the producers here once the \
+                        link exists. Health names those that still write with such an id.";
             self.note(Severity::Warning, text.to_owned());
         }
 
+        let common_end = source.common_producer_ids_end(image.next_producer_id.value());
         let expiring = image.operations.retired_producer_ids_end().0..common_end;
         let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id.0)) else {
             let node = context.broker.node_id;
@@ -267,8 +267,9 @@ impl Check {
         Ok(())
     }
 
-    /// Fetches the first batch of one partition of each topic, which shows the permission and the oldest format.
-    async fn check_records(&mut self, reading: &SourceReading) -> Result<(), String> {
+    /// Fetches the first batch of one partition of each topic, which shows the permission and the oldest format. Returns
+    /// the topics in which that batch has schema ids.
+    async fn check_records(&mut self, reading: &SourceReading) -> Result<Vec<String>, String> {
         let (client, cluster) = self.source.metadata(Topics::All, Some(&reading.cluster_id)).await?;
         let first_of = |topic: &'_ client::Topic| {
             Some((topic.partitions.first()?.clone(), (*reading.topics.get(&topic.name)?.partitions.first()?)?))
@@ -276,7 +277,7 @@ impl Check {
         let firsts: Vec<_> =
             cluster.topics.iter().filter_map(|it| Some((&it.name, first_of(it)?))).take(FETCHED_TOPICS_MAX).collect();
 
-        let (mut denied, mut old) = (Vec::new(), Vec::new());
+        let (mut denied, mut old, mut with_schema_ids) = (Vec::new(), Vec::new(), Vec::new());
         for firsts in firsts.chunks(CONCURRENT_FETCHES_MAX) {
             let fetches = firsts.iter().map(|(name, (partition, ends))| -> BoxedFuture<'_, Result<_, CallError>> {
                 let position =
@@ -290,9 +291,11 @@ impl Check {
 
             let is_old =
                 |part: &bytes::Bytes| matches!(BatchView::parse(part), Err(BatchError::UnsupportedMagic { .. }));
+            let has_ids = |part: &bytes::Bytes| BatchView::parse(part).is_ok_and(|batch| has_schema_ids(&batch));
             for ((name, _), outcome) in firsts.iter().zip(concurrently(fetches).await) {
                 match outcome {
                     Ok(Ok(read)) if read.parts.iter().any(is_old) => old.push(*name),
+                    Ok(Ok(read)) if read.parts.iter().any(has_ids) => with_schema_ids.push((*name).clone()),
                     Ok(Err(code)) if code == ErrorCode::TopicAuthorizationFailed.code() => denied.push(*name),
                     _ => {}
                 }
@@ -308,6 +311,26 @@ impl Check {
         if !old.is_empty() {
             let text = format!("{} begin with Kafka's format v0 or v1, at which a mirror stops.", some_of(old));
             self.note(Severity::Warning, format!("{text} `ottla link repair` then skips those messages."));
+        }
+        Ok(with_schema_ids)
+    }
+
+    /// A hosted registry has no topic, so only the records show that it exists.
+    async fn check_registry(
+        &mut self,
+        settings: &LinkSettings,
+        source: &SourceCluster,
+        with_schema_ids: &[String],
+    ) -> Result<(), String> {
+        if !with_schema_ids.is_empty() && self.source.has_foreign_registry(settings, source).await? {
+            let text = format!(
+                "The records of {} begin with schema ids, but the source has no schemas in {}, so the registry here may decode \
+                 them with other schemas. Run `ottla schema copy` first, unless they are not decoded with this registry. Then \
+                 add --own-schemas.",
+                some_of(with_schema_ids),
+                self.source.context.config.registry_topic
+            );
+            self.note(Severity::Error, text);
         }
         Ok(())
     }
@@ -331,7 +354,8 @@ impl Check {
         self.note(Severity::Info, format!("The link will create {} ACLs.", wanted.difference(&local).count()));
 
         let deleted = local.difference(&wanted).filter(|_| !wanted.is_empty());
-        let (denying, allowing): (Vec<_>, Vec<_>) = deleted.partition(|acl| acl.permission_type == DENY);
+        let (denying, allowing): (Vec<_>, Vec<_>) =
+            deleted.partition(|acl| acl.permission_type == Permission::Deny.code());
         for (kind, acls) in
             [("DENY ACLs", denying), ("ACLs", allowing)].into_iter().filter(|(_, acls)| !acls.is_empty())
         {

@@ -12,6 +12,7 @@ mod planted_bugs;
 mod schema_barrier;
 mod served_points;
 mod service;
+mod shared_producer_ids;
 mod source;
 mod task;
 

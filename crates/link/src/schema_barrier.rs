@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use broker_services::channels::broker_channel::Purpose;
 use broker_services::future_combinators::before;
+use env::Instant;
 use metadata::Image;
 use metadata::links::Selection;
 use private_api::links::{Phase, ReadRecoveryPoint, TopicState};
@@ -35,11 +36,11 @@ pub(crate) fn links_with_schemas(context: &Context, image: &Image) -> Result<Vec
     }
 }
 
-/// Waits until the registry's topic has all that the sources had at `since_ms`.
-pub(crate) async fn pass(context: &Context, since_ms: i64) -> Result<(), String> {
+/// Waits until the registry's topic has all that the sources had at `since`.
+pub(crate) async fn pass(context: &Context, since: Instant) -> Result<(), String> {
     let deadline = context.now() + WAIT_MAX;
     loop {
-        let check = Box::pin(find_late_link(context, since_ms));
+        let check = Box::pin(find_late_link(context, since));
         let late = before(&*context.broker.env.clock, deadline + POLL_INTERVAL, check).await;
         let Some(link) = late.ok_or("The coordinator of a cluster link does not respond.")?? else { return Ok(()) };
 
@@ -50,17 +51,21 @@ pub(crate) async fn pass(context: &Context, since_ms: i64) -> Result<(), String>
     }
 }
 
-async fn find_late_link(context: &Context, since_ms: i64) -> Result<Option<String>, String> {
+async fn find_late_link(context: &Context, since: Instant) -> Result<Option<String>, String> {
     for link in links_with_schemas(context, &context.image())? {
         let Some((coordinator, _)) = context.coordinator_of(&context.image(), &link) else { return Ok(Some(link)) };
         let query = ReadRecoveryPoint { name: link.clone(), broker: -1, revision: 0 };
+        let asked_at = context.now();
         let point = context.ask(coordinator, Purpose::LinkLimits, &query).await.unwrap_or_default();
+
+        // The clocks of two brokers may differ by seconds, so only spans of time are compared.
+        let is_later = point.age_ms.is_some_and(|age_ms| Duration::from_millis(age_ms) < asked_at.since(since));
 
         // The point may have brought the topic, which this broker's metadata must then have too.
         let image = context.image();
         let copy_id = image.linked_topic_by_name(&context.config.registry_topic).map(|(_, linked)| linked.copy_id);
         let in_point = point.topics.and_then(|topics| Some(topics.get(&context.config.registry_topic)?.copy_id));
-        if point.taken_ms <= Some(since_ms) || in_point != copy_id || point.lacks_schemas {
+        if !is_later || in_point != copy_id || point.lacks_schemas {
             return Ok(Some(link));
         }
     }

@@ -3,7 +3,6 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_services::Broker;
 use broker_services::future_combinators::BoxedFuture;
@@ -20,17 +19,16 @@ use private_api::links::{
 };
 use private_api::{Query, QueryError, Request};
 use protocol::ErrorCode;
-use record::{LeaderEpoch, TopicPartition};
+use record::{LeaderEpoch, ProducerId, TopicPartition};
 
 use crate::context::{Context, LinkConfig};
 use crate::coordinator::{self, Coordinator};
 use crate::mirrors::Mirrors;
 use crate::served_points::{PointPacing, PointSteps};
+use crate::shared_producer_ids::{self, SharedProducerIds};
 use crate::source::Source;
 use crate::task::Task;
 use crate::{batch_reads, check, group_offsets, schema_barrier};
-
-const SHARED_ID_NOTICE_TIME: Duration = Duration::from_secs(60);
 
 pub struct Links {
     context: Arc<Context>,
@@ -38,8 +36,7 @@ pub struct Links {
     running: Mutex<Option<BTreeMap<String, RunningLink>>>,
     point_pacing: PointPacing,
     point_steps: PointSteps,
-    /// The last refusal of a shared producer id, and until when health names it.
-    shared_id_notice: Mutex<Option<(Instant, String)>>,
+    shared_producer_ids: SharedProducerIds,
 }
 
 struct RunningLink {
@@ -64,7 +61,7 @@ impl Links {
             running: Mutex::default(),
             point_pacing: PointPacing::default(),
             point_steps: PointSteps::default(),
-            shared_id_notice: Mutex::default(),
+            shared_producer_ids: SharedProducerIds::default(),
         });
 
         let queries: Arc<dyn LinkQueries> = links.clone();
@@ -94,6 +91,7 @@ impl Links {
         let Some(running) = running.as_mut() else { return };
         let image = self.context.image();
         running.retain(|name, _| image.operations.link(name).is_some());
+        self.context.broker.producer_ids.watch_below(shared_producer_ids::watched_end(&image));
 
         for (name, link) in image.operations.links() {
             let of_link = running.entry(name.to_owned()).or_insert_with(|| self.start_link(name));
@@ -237,22 +235,21 @@ impl LinkQueries for Links {
         schema_barrier::links_with_schemas(&self.context, &self.context.image()).map(|links| !links.is_empty())
     }
 
-    fn await_schemas(&self, since_ms: i64) -> BoxedFuture<'_, Result<(), String>> {
-        Box::pin(schema_barrier::pass(&self.context, since_ms))
+    fn await_schemas(&self, since: Instant) -> BoxedFuture<'_, Result<(), String>> {
+        Box::pin(schema_barrier::pass(&self.context, since))
     }
 
     fn note_shared_producer_id(&self, partition: &TopicPartition, client: String) {
-        let text = format!(
-            "{partition} refuses batches of {client}, whose producer id another producer has probably got in another \
-             cluster; restart that client, which gives it a new id"
-        );
-        *self.shared_id_notice.lock() = Some((self.context.now() + SHARED_ID_NOTICE_TIME, text));
+        self.shared_producer_ids.note_refusal(self.context.now(), partition, &client);
+    }
+
+    fn note_watched_producer_id(&self, id: ProducerId, topic: &str, client: &dyn Fn() -> String) {
+        self.shared_producer_ids.note_writer(&self.context, id, topic, client);
     }
 
     fn notices(&self) -> Vec<Notice> {
         let mut notices: Vec<Notice> = self.coordinators().iter().flat_map(|it| it.notices()).collect();
-        let shared_id = self.shared_id_notice.lock().clone().filter(|(until, _)| self.context.now() < *until);
-        notices.extend(Code::ProducerIdShared.notices(shared_id.map(|(_, text)| text)));
+        notices.extend(self.shared_producer_ids.notices(self.context.now()));
 
         // One broker speaks for the links that nobody coordinates.
         let image = self.context.image();

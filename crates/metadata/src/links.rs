@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use private_api::links::{
-    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RESERVED_PREFIX, RepairedEnd,
-    TopicState, Truncation, VerificationCause,
+    Divergence, Link, LinkedGroup, LinkedTopic, NamePatterns, PastTruncation, Phase, RANDOM_PRODUCER_IDS,
+    RESERVED_PREFIX, RepairedEnd, SourceCluster, TopicState, Truncation, VerificationCause,
 };
 use protocol::config_record::ConfigRecord;
 use record::{ProducerId, TopicId};
@@ -26,6 +26,7 @@ const TRUNCATED: &str = "link.truncated.";
 const DIVERGENCES: &str = "link.divergences.";
 const REPAIRED: &str = "link.repaired.";
 const SOURCE_EPOCHS: &str = "link.source-epochs.";
+const LAST_SOURCE: &str = "link.last-source";
 const RETENTION_START: &str = "link.retention-start";
 const REBOOTSTRAP: &str = "link.rebootstrap";
 const RETIRED_PRODUCER_IDS: &str = "link.retired-producer-ids";
@@ -220,6 +221,17 @@ impl Image {
         Some((topic, self.operations.linked_topic(topic.id)?))
     }
 
+    /// Whether a producer that runs here may have the id of one at this new source. The ids of the last source were kept
+    /// apart from those here when its link was created.
+    pub fn may_share_producer_ids(&self, source: &SourceCluster) -> bool {
+        let next_id = self.next_producer_id.value();
+        let last_source = self.operations.get(LAST_SOURCE).and_then(|id| serde_json::from_str::<String>(id).ok());
+
+        source.common_producer_ids_end(next_id) > 0
+            && !RANDOM_PRODUCER_IDS.contains(&next_id)
+            && last_source.as_ref() != Some(&source.id)
+    }
+
     /// Why a mirror may differ from its source in a way that only `verify --deep` finds.
     pub fn needs_verification(&self, link: &Link, topic: &Topic, linked: &LinkedTopic) -> Option<VerificationCause> {
         self.verification_cause(link, topic, linked).filter(|_| linked.state == TopicState::Mirror)
@@ -303,6 +315,10 @@ fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<
         runs.entry(index / RUN).or_default().insert(*index, value);
     }
     runs.iter().map(|(run, of_run)| json_record(&format!("{prefix}{topic}.{run}"), Some(of_run))).collect()
+}
+
+pub fn last_source_record(cluster_id: &str) -> ConfigRecord {
+    json_record(LAST_SOURCE, Some(&cluster_id))
 }
 
 pub fn retention_start_record(start_ms: i64) -> ConfigRecord {

@@ -3,9 +3,9 @@ use clap::Args;
 use client::admin::links::{self, changes, check};
 use env::Env;
 use private_api::health_codes::Severity;
-use private_api::links::{LinkChange, LinkCheck};
+use private_api::links::LinkCheck;
 
-use super::settings_args::SettingsArgs;
+use super::settings_args::CreationArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
@@ -18,7 +18,7 @@ pub struct Check {
     name: String,
 
     #[command(flatten)]
-    settings: SettingsArgs,
+    creation: CreationArgs,
 
     /// Output format: text, or one JSON object
     #[arg(short, long, value_enum, default_value_t)]
@@ -33,13 +33,13 @@ impl Check {
         let session = self.connect.session(env, console)?;
         let existing = links::stored(&session, &self.name).await?.map(|status| status.link.settings);
         let is_new = existing.is_none();
-        let settings = self.settings.applied_to(existing);
+        let settings = self.creation.settings.applied_to(existing);
         let mut found = check::check(&session, &self.name, Some(&settings)).await?;
 
         // Only the controller knows the limits of the cluster, and whether all nodes are new enough.
         if let Some(source) = found.source.clone().filter(|_| is_new && check::errors(&found).is_empty())
             && let Err(refusal) =
-                changes::preview(&session, &self.name, &LinkChange::Create { settings, source }).await?
+                changes::preview(&session, &self.name, &self.creation.change(settings, source)).await?
         {
             found.findings.splice(..0, refusal.reasons.into_iter().map(|reason| (Severity::Error, reason)));
         }

@@ -6,14 +6,14 @@ use client::admin::links::{self, check};
 use private_api::health_codes::Severity;
 use private_api::links::{LinkChange, LinkSettings, Phase, SourceCluster};
 
-use super::settings_args::{self, SettingsArgs};
+use super::settings_args::{self, CreationArgs, SettingsArgs};
 use super::{ChangeDialog, LinkArgs};
 use crate::command_error::Failure;
 
 #[derive(Args, Debug)]
 pub struct Create {
     #[command(flatten)]
-    settings: SettingsArgs,
+    creation: CreationArgs,
 
     #[command(flatten)]
     pub(super) link: LinkArgs,
@@ -52,14 +52,14 @@ pub struct Delete {
 
 impl Create {
     pub(super) async fn run(&self, session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
-        let (name, settings) = (dialog.name, self.settings.applied_to(None));
+        let (name, settings) = (dialog.name, self.creation.settings.applied_to(None));
         let source = check_source(session, &settings, dialog).await?;
         dialog.note(format!("The link {name} mirrors {}.", settings_args::describe(&settings, false)))?;
 
         // The copy of ACLs deletes the local ones that the source lacks.
-        let change = LinkChange::Create { settings, source };
+        let change = self.creation.change(settings, source);
         dialog.preview(session, &change).await?;
-        if dialog.approve(&format!("create the link {name}"), self.settings.acls).await? {
+        if dialog.approve(&format!("create the link {name}"), self.creation.settings.acls).await? {
             dialog.make(session, &change).await?;
             dialog.console.say(&format!("the link {name} is created; `ottla link status {name}` shows its progress"));
         }

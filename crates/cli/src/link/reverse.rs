@@ -20,6 +20,10 @@ pub struct Reverse {
     #[arg(long)]
     accept_unverified: bool,
 
+    /// Set all records of this topic aside, and copy it whole; repeatable
+    #[arg(long, value_name = "TOPIC")]
+    copy_again: Vec<String>,
+
     #[command(flatten)]
     pub(super) link: LinkArgs,
 }
@@ -38,7 +42,7 @@ pub(super) enum Consent {
 impl Reverse {
     pub(super) async fn run(&self, session: &Session, dialog: &mut ChangeDialog<'_>) -> Result<(), Failure> {
         let consent = if self.accept_unverified { Consent::Unverified } else { Consent::None };
-        if reverse(session, consent, dialog).await? {
+        if reverse(session, consent, &self.copy_again, dialog).await? {
             let name = dialog.name;
             dialog
                 .console
@@ -52,10 +56,19 @@ impl Reverse {
 pub(super) async fn reverse(
     session: &Session,
     consent: Consent,
+    copied_again: &[String],
     dialog: &mut ChangeDialog<'_>,
 ) -> Result<bool, Failure> {
     let name = dialog.name;
-    let side = reversal::describe_promoted_side(session, name).await?;
+    let mut side = reversal::describe_promoted_side(session, name).await?;
+    for wanted in copied_again {
+        let topic = side.topics.iter_mut().find(|topic| topic.name == *wanted);
+        let unknown = || {
+            Failure::new(format!("the other cluster has not promoted the topic {wanted}, so it cannot be copied again"))
+        };
+        topic.ok_or_else(unknown)?.needs_new_copy = true;
+    }
+
     let local = links::stored(session, name).await?;
     let phase = local.as_ref().map(|status| status.link.phase);
     let source_id = local.as_ref().and_then(|status| status.link.source.as_ref()).map(|source| &source.id);

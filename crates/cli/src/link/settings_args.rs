@@ -2,7 +2,17 @@
 use clap::Args;
 use config_keys::{Unit, with_suffix};
 use env::collections::Collect;
-use private_api::links::{LinkSettings, NamePatterns};
+use private_api::links::{LinkChange, LinkSettings, NamePatterns, SourceCluster};
+
+#[derive(Args, Debug)]
+pub struct CreationArgs {
+    #[command(flatten)]
+    pub settings: SettingsArgs,
+
+    /// Go on although the source may use the ids of producers here; restart those before the source's producers move
+    #[arg(long)]
+    accept_shared_producer_ids: bool,
+}
 
 #[derive(Args, Debug)]
 pub struct SettingsArgs {
@@ -47,6 +57,12 @@ pub struct PatternArgs {
     /// Leave these groups out; repeatable, and '' leaves none out
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Vec<String>,
+}
+
+impl CreationArgs {
+    pub fn change(&self, settings: LinkSettings, source: SourceCluster) -> LinkChange {
+        LinkChange::Create { settings, source, accepts_shared_producer_ids: self.accept_shared_producer_ids }
+    }
 }
 
 impl SettingsArgs {

@@ -62,7 +62,7 @@ impl Switchover {
 
         // After a failover the reversal sets records aside, to which the operator has not agreed yet.
         let consent = if is_promoted { Consent::None } else { Consent::Switchover };
-        let reversed = Box::pin(reverse::reverse(source, consent, dialog)).await;
+        let reversed = Box::pin(reverse::reverse(source, consent, &[], dialog)).await;
         if reversed
             .map_err(|failure| with_advice(failure, "this cluster is promoted; the same command finishes the rest"))?
         {

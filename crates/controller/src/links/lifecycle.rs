@@ -1,8 +1,8 @@
 //! Creates, alters, pauses, repairs and deletes a link.
 use env::collections::Collect;
 use metadata::links::{
-    Selection, link_record, retention_start_record, retired_producer_ids_record, shared_producer_ids_record,
-    topic_record,
+    Selection, last_source_record, link_record, retention_start_record, retired_producer_ids_record,
+    shared_producer_ids_record, topic_record,
 };
 use metadata::{Topic, is_pattern};
 use planted_bugs::planted;
@@ -25,11 +25,15 @@ const SETTINGS_BYTES_MAX: usize = 24 << 10;
 const NAMED_MAX: usize = 10;
 /// How long a repair sends the mirror's consumers back. It is short, since those of the source have the same leader epochs.
 const REPAIRED_EPOCHS_MS: i64 = 600_000;
+const SHARED_PRODUCER_IDS: &str = "This cluster has had producers, or another source, whose producer ids the new source may use \
+    too. Two producers with one id fail each other's sends to a partition. Link into a new cluster, or add \
+    --accept-shared-producer-ids, and restart all producers here after the link is created and before the source's producers move.";
 
 pub(super) fn create(
     draft: &mut ChangeDraft<'_>,
     settings: &LinkSettings,
     source: &SourceCluster,
+    accepts_shared_producer_ids: bool,
 ) -> Result<(), String> {
     if let Ok(link) = draft.link() {
         let is_repetition = link.settings == *settings && link.source.is_some_and(|known| known.id == source.id);
@@ -40,6 +44,9 @@ pub(super) fn create(
     }
 
     check_new(draft, settings)?;
+    if draft.state.image.may_share_producer_ids(source) && !accepts_shared_producer_ids {
+        return Err(SHARED_PRODUCER_IDS.to_owned());
+    }
 
     // What a deleted link of this name has promoted are local topics to this one, which it mirrors once they are deleted.
     for (topic, linked) in draft.topics() {
@@ -78,6 +85,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
     raise_shared_producer_ids_end(draft, ProducerId(source.shared_producer_ids_end.min(start)));
+    draft.records.push(last_source_record(&source.id));
     draft.forget_deleted_promoted(|_| true);
     draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {

@@ -36,7 +36,9 @@ pub fn decide(state: &ControllerState, name: &str, change: &LinkChange) -> Decis
 
 fn apply(draft: &mut ChangeDraft<'_>, change: &LinkChange) -> Result<(), String> {
     match change {
-        LinkChange::Create { settings, source } => lifecycle::create(draft, settings, source),
+        LinkChange::Create { settings, source, accepts_shared_producer_ids } => {
+            lifecycle::create(draft, settings, source, *accepts_shared_producer_ids)
+        }
         LinkChange::Alter { settings, deletes_mirrors } => lifecycle::alter(draft, settings, *deletes_mirrors),
         LinkChange::Pause => lifecycle::set_paused(draft, true),
         LinkChange::Resume => lifecycle::set_paused(draft, false),

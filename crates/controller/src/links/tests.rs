@@ -40,7 +40,7 @@ fn source() -> SourceCluster {
 }
 
 fn creation(settings: LinkSettings) -> LinkChange {
-    LinkChange::Create { settings, source: source() }
+    LinkChange::Create { settings, source: source(), accepts_shared_producer_ids: false }
 }
 
 fn change_link(world: &mut TestController, name: &str, change: LinkChange) -> Response {
@@ -194,7 +194,14 @@ fn wrong_settings_and_too_many_links_are_refused() {
     }
     assert_refused(change_link(&mut world, "a.b", creation(settings(".*"))), false, "The name of a link");
     let itself = SourceCluster { id: CLUSTER.to_owned(), ..source() };
-    assert_refused(run(&mut world, LinkChange::Create { settings: settings(".*"), source: itself }), false, "itself");
+    assert_refused(
+        run(
+            &mut world,
+            LinkChange::Create { settings: settings(".*"), source: itself, accepts_shared_producer_ids: false },
+        ),
+        false,
+        "itself",
+    );
     assert!(!world.state.image.operations.has_link_state());
 
     for number in 0..LINKS_MAX {

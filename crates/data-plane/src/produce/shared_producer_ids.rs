@@ -42,17 +42,36 @@ pub async fn check_retry(
 /// Reports the refusals that a producer gets from the state of another with its id, and hardly ever from its own.
 #[cold]
 pub fn note_refusal(call: &Call, (topic, index): (&str, i32), records: &[u8], error_code: i16) {
-    let Some(batch) = BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)) else { return };
-    let is_collision = error_code == ErrorCode::InvalidProducerEpoch.code()
-        || error_code == ErrorCode::OutOfOrderSequenceNumber.code() && batch.first_sequence == Sequence(0);
-    if !is_collision || batch.transactional || batch.id >= call.broker.image().operations.shared_producer_ids_end() {
+    let is_fenced = error_code == ErrorCode::InvalidProducerEpoch.code();
+    if !is_fenced && error_code != ErrorCode::OutOfOrderSequenceNumber.code() {
         return;
     }
 
-    let client = format!("the client {:.100} at {}", call.client_id().escape_debug().to_string(), call.peer.host());
-    if let Some(links) = call.broker.links() {
-        links.note_shared_producer_id(&TopicPartition::new(topic, index), client);
+    let Some(batch) = BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)) else { return };
+    let is_collision = !batch.transactional && (is_fenced || batch.first_sequence == Sequence(0));
+    if is_collision
+        && batch.id < call.broker.image().operations.shared_producer_ids_end()
+        && let Some(links) = call.broker.links()
+    {
+        links.note_shared_producer_id(&TopicPartition::new(topic, index), describe_client(call));
     }
+}
+
+/// Reports a producer that must restart before those of a link's source come here.
+#[inline]
+pub fn note_append(call: &Call, topic: &str, records: &[u8]) {
+    let watched = call.broker.producer_ids.watched();
+    if !watched.is_empty()
+        && let Ok(batch) = BatchView::parse(records)
+        && watched.contains(&batch.producer_id())
+        && let Some(links) = call.broker.links()
+    {
+        links.note_watched_producer_id(batch.producer_id(), topic, &|| describe_client(call));
+    }
+}
+
+fn describe_client(call: &Call) -> String {
+    format!("the client {:.100} at {}", call.client_id().escape_debug().to_string(), call.peer.host())
 }
 
 /// A broker may have changed the compression of `stored`. With LogAppendTime, only its header shows a time of its producer.

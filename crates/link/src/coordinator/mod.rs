@@ -132,8 +132,14 @@ impl Coordinator {
 
     pub async fn run(self: Arc<Self>) {
         let parts: Vec<BoxedFuture<'_, ()>> = match self.link.phase {
-            Phase::Mirroring if self.link.is_paused => vec![Box::pin(self.commit_points())],
-            Phase::Mirroring => vec![Box::pin(self.read_source()), Box::pin(self.commit_points())],
+            Phase::Mirroring if self.link.is_paused => {
+                vec![Box::pin(self.commit_points()), Box::pin(self.claim_registry_topic())]
+            }
+            Phase::Mirroring => vec![
+                Box::pin(self.read_source()),
+                Box::pin(self.commit_points()),
+                Box::pin(self.claim_registry_topic()),
+            ],
             Phase::Promoted => vec![
                 Box::pin(self.read_source()),
                 Box::pin(self.watch_mirrors()),
@@ -238,11 +244,12 @@ impl Coordinator {
     }
 
     pub fn limits(&self, query: &ReadRecoveryPoint) -> Result<PointLimits, String> {
-        let (stored, revision, lacks_schemas) = {
+        let (stored, began_at, revision, lacks_schemas) = {
             let (state, name) = (self.state.lock(), &self.context().config.registry_topic);
             let lacks_schemas =
                 state.unmirrored.topics.contains_key(name) || state.unmirrored.hidden_topics.contains(name);
-            (state.stored.clone().ok_or("it is loading the recovery point")?, state.revision, lacks_schemas)
+            let began_at = state.committed.as_ref().map(|committed| committed.point.began_at);
+            (state.stored.clone().ok_or("it is loading the recovery point")?, began_at, state.revision, lacks_schemas)
         };
         let image = self.context().image();
 
@@ -259,7 +266,8 @@ impl Coordinator {
             Some((name.clone(), TopicLimits { copy_id: of_topic.copy_id, partitions: partitions.collect() }))
         };
         let topics = (query.revision != revision).then(|| stored.topics.iter().filter_map(limits_of).collect_map());
-        Ok(PointLimits { revision, taken_ms: stored.taken_ms, topics, lacks_schemas })
+        let age_ms = began_at.map(|at| self.context().now().since(at).as_millis() as u64 + 1);
+        Ok(PointLimits { revision, taken_ms: stored.taken_ms, age_ms, topics, lacks_schemas })
     }
 }
 

@@ -169,7 +169,10 @@ impl Coordinator {
             }
         }
 
-        notices.extend(Code::LinkIncomplete.notices(self.verifications_due(&topics)));
+        let unclaimed = state.claim_failure.as_ref().map(|reason| {
+            format!("the schema registry is read-only until `ottla schema claim` succeeds, which has failed: {reason}")
+        });
+        notices.extend(Code::LinkIncomplete.notices(self.verifications_due(&topics).into_iter().chain(unclaimed)));
 
         let late = topics.iter().filter(|(_, (_, linked))| linked.state.has_records_of_drill());
         let late = some_of(
@@ -271,11 +274,7 @@ impl Coordinator {
         });
         notices.extend(Code::LinkSourceFails.notices(unwatched));
 
-        let unclaimed = state.claim_failure.as_ref().map(|reason| {
-            format!("the schema registry is read-only until `ottla schema claim` succeeds, which has failed: {reason}")
-        });
-        let texts = self.unverified_failover(state, topics).into_iter().chain(unclaimed);
-        notices.extend(Code::LinkIncomplete.notices(texts));
+        notices.extend(Code::LinkIncomplete.notices(self.unverified_failover(state, topics)));
     }
 
     /// Returns a sentence for each cause.

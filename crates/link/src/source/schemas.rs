@@ -1,9 +1,24 @@
 //! Finds schemas that a link leaves behind. The mirrored records have their ids, which the registry here gives to other
 //! schemas, so that they would be decoded into the wrong fields.
 use metadata::links::Selection;
-use private_api::links::{LinkSettings, NamePatterns, SourceCluster, TakeRecoveryPoint, TopicState};
+use private_api::links::{LinkSettings, NamePatterns, SourceCluster, SourceTopic, TakeRecoveryPoint, TopicState};
+use record::{BatchView, Decompressor, Records};
 
 use super::Source;
+
+/// A batch that decompresses to more is not looked at.
+const BODY_BYTES_MAX: usize = 16 << 20;
+
+/// Whether all values of the batch begin as those of a registry's serializers do. So do many numbers of 8 bytes.
+pub(crate) fn has_schema_ids(batch: &BatchView<'_>) -> bool {
+    let mut decompressor = Decompressor::new();
+    let records = decompressor.body(batch, BODY_BYTES_MAX).ok().and_then(|body| Records::new(batch, body).ok());
+    let values: Vec<&[u8]> = records.into_iter().flatten().map_while(Result::ok).filter_map(|it| it.value).collect();
+
+    // The magic byte is followed by an id from 1 to 2^24, which is more than any registry gives out.
+    let has_id = |value: &&[u8]| matches!(value, [0, 0, a, b, c, ..] if [*a, *b, *c] != [0; 3]);
+    !batch.is_control() && values.iter().all(has_id) && values.iter().any(|value| value.len() != 8)
+}
 
 impl Source {
     /// Returns the obstacle with its remedies, which completes a sentence about the link.
@@ -25,16 +40,11 @@ impl Source {
             return Ok(None);
         }
 
-        let topics = NamePatterns { included: vec![name.replace('.', "\\.")], excluded: Vec::new() };
-        let query = TakeRecoveryPoint { name: self.name.clone(), topics, ..TakeRecoveryPoint::default() };
-        let mirror = linked.filter(|linked| linked.state != TopicState::Promoted);
-        let has_other_schemas = match self.read(cluster, &query).await?.topics.get(name) {
-            // Another link may have the same source. After its promotion, both registries give out the next id.
-            Some(found) if found.id.is_some() && mirror.is_some_and(|it| it.source_id == found.id) => false,
-            Some(found) => found.partitions.iter().any(|it| it.is_none_or(|it| it.high_watermark > 0)),
-            // The log directories also show a topic that the link may not describe.
-            None => self.topic_sizes().await?.is_some_and(|sizes| sizes.get(name).is_some_and(|size| *size > 0)),
-        };
+        // Another link may have the same source. After its promotion, both registries give out the next id.
+        let found = self.read_registry_topic(cluster).await?;
+        let mirrored_id = linked.filter(|linked| linked.state != TopicState::Promoted).and_then(|it| it.source_id);
+        let is_mirrored_by_other = mirrored_id.is_some() && found.as_ref().is_some_and(|it| it.id == mirrored_id);
+        let has_other_schemas = !is_mirrored_by_other && self.has_schemas(found.as_ref()).await?;
 
         let remedy = match exists_here {
             true => {
@@ -49,5 +59,34 @@ impl Source {
                  {name} out and add --own-schemas"
             )
         }))
+    }
+
+    /// Whether this cluster has a registry, which cannot get the source's schemas through a topic.
+    pub async fn has_foreign_registry(&self, settings: &LinkSettings, cluster: &SourceCluster) -> Result<bool, String> {
+        let config = &self.context.config;
+        let has_registry =
+            config.serves_registry || self.context.image().topics.by_name(&config.registry_topic).is_some();
+        if settings.has_own_schemas || !has_registry {
+            return Ok(false);
+        }
+
+        let found = self.read_registry_topic(cluster).await?;
+        Ok(!self.has_schemas(found.as_ref()).await?)
+    }
+
+    async fn read_registry_topic(&self, cluster: &SourceCluster) -> Result<Option<SourceTopic>, String> {
+        let name = &self.context.config.registry_topic;
+        let topics = NamePatterns { included: vec![name.replace('.', "\\.")], excluded: Vec::new() };
+        let query = TakeRecoveryPoint { name: self.name.clone(), topics, ..TakeRecoveryPoint::default() };
+        Ok(self.read(cluster, &query).await?.topics.remove(name))
+    }
+
+    async fn has_schemas(&self, registry_topic: Option<&SourceTopic>) -> Result<bool, String> {
+        let name = &self.context.config.registry_topic;
+        Ok(match registry_topic {
+            Some(topic) => topic.partitions.iter().any(|it| it.is_none_or(|it| it.high_watermark > 0)),
+            // The log directories also show a topic that the link may not describe.
+            None => self.topic_sizes().await?.is_some_and(|sizes| sizes.get(name).is_some_and(|size| *size > 0)),
+        })
     }
 }

@@ -11,6 +11,9 @@ pub enum LinkChange {
     Create {
         settings: LinkSettings,
         source: SourceCluster,
+        /// Whether the operator will restart the producers here whose ids the source may use too.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        accepts_shared_producer_ids: bool,
     },
     /// Mirrors that the new patterns leave out are deleted, which needs `deletes_mirrors`.
     Alter {

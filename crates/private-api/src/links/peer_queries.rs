@@ -222,6 +222,9 @@ impl Query for ReadRecoveryPoint {
 pub struct PointLimits {
     pub revision: u64,
     pub taken_ms: Option<i64>,
+    /// The point is at most this old, by the coordinator's monotonic clock. It is `None` for that of an earlier coordinator.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub age_ms: Option<u64>,
     /// By topic name, for the partitions that have a replica on the caller. It is `None` if the caller has the revision.
     pub topics: Option<BTreeMap<String, TopicLimits>>,
     /// Whether the source has a topic of schemas which the link selects, and cannot mirror yet.

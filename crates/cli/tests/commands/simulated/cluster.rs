@@ -188,7 +188,11 @@ impl Cluster {
     }
 
     pub async fn run_as(&self, user: &User, line: &str) -> CommandOutput {
-        let line = format!("ottla {line} -b {}:9092", self.hosts[&self.bootstrap.get()].ip());
+        self.run_at(user, 9092, line).await
+    }
+
+    pub async fn run_at(&self, user: &User, port: u16, line: &str) -> CommandOutput {
+        let line = format!("ottla {line} -b {}:{port}", self.hosts[&self.bootstrap.get()].ip());
         let command = AnyCommand::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{error}"));
         let (out, (interrupt, interrupted)) = (CapturedOutput::default(), oneshot::channel());
         user.interrupt.set(Some(interrupt));

@@ -8,6 +8,7 @@ use private_api::links::{
     DescribePromotedSide, Extent, LinkChange, LinkStatus, PromotedSide, Side, SourcePromotion, TopicRepair, TopicState,
     TopicVersion, Truncation,
 };
+use protocol::ErrorCode;
 use record::TopicPartition;
 
 use super::mirror_reader::MirrorReader;
@@ -61,7 +62,6 @@ pub async fn plan(
     let epoch_ends = epoch_lookup::ends(session, &mirrored_epochs).await?;
 
     let (mut repairs, mut set_aside, mut trimmed) = (Vec::new(), Vec::new(), Vec::new());
-    let mut unread = Vec::new();
     for topic in &topics {
         let other = promoted[topic.name.as_str()];
         let (mut truncations, mut skips_start) = (BTreeMap::new(), false);
@@ -86,9 +86,8 @@ pub async fn plan(
 
             // A restored cluster may have taken other batches below that offset, and a truncation removes whole ones.
             let is_cut = demotion != Demotion::NotMade && (log.start + 1..log.end).contains(&promotion_offset);
-            let start = if is_cut { batch_start(session, &id, promotion_offset).await } else { Some(promotion_offset) };
-            unread.extend(start.is_none().then(|| partition_name(&id)));
-            let promotion_offset = start.unwrap_or(promotion_offset);
+            let promotion_offset =
+                if is_cut { batch_start(session, &id, promotion_offset).await? } else { promotion_offset };
 
             // DeleteRecords has run here, and the other side had not followed it yet. After a failover its applications
             // may need those records again.
@@ -136,14 +135,7 @@ pub async fn plan(
     let trimmed = trimmed.first().map(|first| {
         format!("The other cluster has deleted the first records of {} of the partitions, such as {first}. The link deletes them here too.", trimmed.len())
     });
-    let unread = unread.first().map(|first| {
-        format!(
-            "The batch at the promotion offset cannot be read in {} of the partitions, such as {first}; that needs Read on the \
-             topic. If this cluster was restored, that batch may begin earlier, and groups that only it has would skip as many records.",
-            unread.len()
-        )
-    });
-    let of_topics = not_demoted.chain(not_promoted).chain(unread);
+    let of_topics = not_demoted.chain(not_promoted);
     let warnings = of_topics.chain(trimmed).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
     let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
     Ok(TruncationPlan { change, set_aside, warnings })
@@ -154,11 +146,29 @@ fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
 }
 
 /// Where the local batch begins that has this offset. That is the offset itself if it lies in a gap.
-/// A batch that cannot be read must not prevent the reversal, which removes it.
-async fn batch_start(session: &Session, id: &TopicPartition, offset: i64) -> Option<i64> {
-    let read = MirrorReader::new(session, &id.topic, id.partition).read(Side::Mirror, offset, Extent::OneBatch).await;
-    let batch = read.ok()?.batches.into_iter().next()?;
-    Some(if batch.record_count > 0 { batch.base_offset.min(offset) } else { offset })
+async fn batch_start(session: &Session, id: &TopicPartition, offset: i64) -> Result<i64, Error> {
+    let mut reader = MirrorReader::new(session, &id.topic, id.partition);
+    let mut read = async |from| {
+        let batch = reader.read(Side::Mirror, from, Extent::OneBatch).await?.batches.into_iter().next();
+        batch.ok_or_else(|| Error::new("its bucket has not responded in time"))
+    };
+
+    // The batch before a damaged one shows where that begins.
+    let batch = match read(offset).await {
+        Err(error) if error.code == Some(ErrorCode::BrokerNotAvailable) => read(offset - 1).await,
+        batch => batch,
+    };
+    let batch = batch.map_err(|error| {
+        let message = format!("the batch at the promotion offset of {} cannot be read: {}", partition_name(id), error.message);
+        let topic = &id.topic;
+        Error { message, ..error }.hint(format!(
+            "correct that, and run the command again; if the batch is lost, `--copy-again {topic}` copies the whole topic, and \
+             its local groups read it again"
+        ))
+    })?;
+
+    let spans_offset = batch.record_count > 0 && (batch.base_offset..batch.next_offset).contains(&offset);
+    Ok(if spans_offset { batch.base_offset } else { offset })
 }
 
 async fn await_transactions(session: &Session, partitions: &[TopicPartition]) -> Result<(), Error> {

@@ -16,7 +16,7 @@ impl Scenario {
         // The first copy then has segments that are closed, compacted or uploaded.
         self.pause(0..10_000).await;
 
-        let mut line = format!("link create {LINK}");
+        let mut line = format!("link create {LINK} --accept-shared-producer-ids");
         line.extend(self.tier_configs().iter().map(|config| format!(" --set {config}")));
         line.extend(self.plan.has(Feature::ShareGroups).then_some(" --exclude-groups workers"));
         line.extend(self.plan.has(Feature::Acls).then_some(" --acls"));

@@ -10,7 +10,7 @@ use super::sites::{
 };
 use crate::simulated::cluster::Cluster;
 
-const SASL: [&str; 6] = [
+pub const SASL: [&str; 6] = [
     AUTHORIZER[0],
     AUTHORIZER[1],
     "listeners=PLAINTEXT://{ip}:9092,SASL_PLAINTEXT://{ip}:9094",
@@ -19,6 +19,8 @@ const SASL: [&str; 6] = [
     "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
      required user_link=\"right-sesame\";",
 ];
+pub const LOGIN: &str =
+    "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=right-sesame";
 
 async fn use_password(source: &Cluster, standby: &Cluster, password: &str) {
     sim_cluster::add_secret(password);
@@ -287,28 +289,6 @@ fn health_reports_such_records_although_no_coordinator_has_seen_them_arrive() {
 }
 
 #[test]
-fn a_reversal_lowers_a_group_to_the_start_of_a_batch_that_spans_the_promotion_offset() {
-    with_sites(1, &[], async |east, west| {
-        east.ok("topic create orders -p 1").await;
-        east.write("orders", 0, "a").await;
-        let backup = back_up(&east).await;
-        east.write("orders", 0, "b c").await;
-        west.create_link().await;
-        west.ok("link failover dr").await;
-
-        restore(&east, backup).await;
-        east.write("orders", 0, "x,y,z").await;
-        east.ok("group seek local --to end --topic orders").await;
-        expect_set_aside();
-        let reversal = east.json("link reverse dr --yes").await;
-
-        assert_mirrored(&west, &east, "orders").await;
-        assert_eq!(east.offsets("local").await, json!([1]));
-        assert_eq!(reversal["set_aside"][0]["records"], 3);
-    });
-}
-
-#[test]
 fn a_raise_of_delete_retention_does_not_hide_a_tombstone_that_a_waiting_mirror_has_missed() {
     with_sites(
         1,
@@ -385,10 +365,8 @@ fn an_operator_who_may_not_describe_the_topics_is_refused_before_anything_change
         fill(&east).await;
         west.create_link().await;
         east.ok("acl add --allow User:link --operation alter,describe --cluster").await;
-        let login =
-            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=right-sesame";
         for cluster in [&east, &west] {
-            env::disk::replace_file(&*cluster.env.disk, Path::new("/operator"), login.as_bytes()).unwrap();
+            env::disk::replace_file(&*cluster.env.disk, Path::new("/operator"), LOGIN.as_bytes()).unwrap();
         }
 
         let secured = format!("{}:9094", east.hosts[&1].ip());

@@ -38,7 +38,8 @@ pub async fn link_to_kafka(target: &Cluster, lacks_delete_horizons: bool, bytes_
     target.ok("link delete dr --delete-mirrors").await;
 
     let source = SourceCluster { is_atomic: false, lacks_delete_horizons, ..link.source.unwrap() };
-    let creation = LinkChange::Create { settings: LinkSettings { bytes_per_second_max, ..link.settings }, source };
+    let settings = LinkSettings { bytes_per_second_max, ..link.settings };
+    let creation = LinkChange::Create { settings, source, accepts_shared_producer_ids: false };
     changes::run(&target.session(), "dr", &creation).await.unwrap().unwrap();
     target.sleep(1).await;
 }

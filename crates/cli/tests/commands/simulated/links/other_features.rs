@@ -1,4 +1,4 @@
-//! Tests what links mean for other features: tables, transactions, the schema registry, health and misrouted clients.
+//! Tests what links mean for other features: tables, transactions, health and misrouted clients.
 use std::time::Duration;
 
 use protocol::ErrorCode;
@@ -30,7 +30,7 @@ async fn mirror_into_table(east: &Cluster, west: &Cluster) {
     expect_set_aside();
 }
 
-async fn flushed_rows(cluster: &Cluster) -> i64 {
+pub async fn flushed_rows(cluster: &Cluster) -> i64 {
     cluster.ok("table flush orders").await;
     let table = cluster.json("table describe orders").await;
     table["contents"]["rows"].to_string().trim_matches('"').parse().unwrap_or_else(|_| panic!("{table}"))
@@ -424,122 +424,6 @@ fn a_demoted_cluster_that_sends_clients_away_closes_the_connections_of_its_group
         };
         assert_eq!(coordinator.call(&request).await.unwrap().error_code, ErrorCode::CoordinatorNotAvailable.code());
         assert!(coordinator.call(&request).await.is_err());
-    });
-}
-
-#[test]
-fn the_undo_of_a_demotion_gives_the_registry_its_topic_back_only_if_the_demotion_has_taken_it() {
-    with_sites(1, &[], async |east, _| {
-        assert_eq!(east.register("Letter").await, 1);
-        east.ok("link demote dr --topics .*").await;
-        east.ok("link demote dr").await;
-        assert!(!east.expect("link demote dr --undo", 0, "").await.out.contains("schema claim"));
-        assert_eq!(east.register("Parcel").await, 2);
-
-        east.ok("schema release --yes").await;
-        east.ok("link demote dr --topics .*").await;
-        east.expect("link demote dr --undo", 0, "until `ottla schema claim`").await;
-    });
-}
-
-#[test]
-fn a_link_does_not_leave_schemas_behind_whose_ids_mean_others_here() {
-    with_sites(1, &[], async |old, new| {
-        old.ok("topic create payments -p 1").await;
-        let id = old.register("Payment").await;
-        new.expect("link create dr --topics payments", 1, "add _schemas to --topics").await;
-
-        assert_eq!(new.register("Refund").await, id);
-        for line in ["link create dr", "link create dr --exclude-topics _schemas"] {
-            new.expect(line, 1, "may decode mirrored records with other schemas").await;
-        }
-
-        new.ok("schema release --yes").await;
-        new.ok("topic delete _schemas --yes").await;
-        new.create_link().await;
-        assert_eq!(new.schema_id("Payment").await, id);
-        new.ok("link promote dr").await;
-
-        // From now on both registries give out the same ids, which matters to a later wave.
-        new.ok("link delete dr").await;
-        assert_eq!(old.register("Invoice").await, new.register("Credit").await);
-        old.ok("topic create invoices -p 1").await;
-        new.expect("link create dr --topics invoices", 1, "may decode mirrored records with other schemas").await;
-    });
-}
-
-#[test]
-fn schemas_that_the_source_gets_later_hold_the_promotion_back_until_they_are_given_up() {
-    with_sites(1, &[], async |old, new| {
-        old.ok("topic create payments -p 1").await;
-        new.register("Refund").await;
-        new.ok("link create dr --topics payments").await;
-
-        old.register("Payment").await;
-        new.until_finding("link-incomplete", &["other schemas", "--own-schemas"]).await;
-        for line in ["link promote dr --wait 10s", "link promote dr --topic payments --wait 10s"] {
-            let refused = new.run(line).await;
-            assert!(refused.code != 0 && refused.err.contains("other schemas"), "{}", refused.err);
-        }
-
-        new.ok("link alter dr --own-schemas").await;
-        new.ok("link promote dr").await;
-    });
-}
-
-#[test]
-fn a_table_waits_for_the_schema_of_a_mirrored_record_but_not_for_one_that_the_source_lacks() {
-    with_tiered_sites(async |east, west, _| {
-        west.ok("topic create orders -p 1").await;
-        let first = west.register("Letter").await;
-        east.create_link().await;
-        east.ok("config set topic orders ottla.table=schema").await;
-
-        // The mirror of the schemas waits for its ISR, while that of the records goes on.
-        east.ok("partition move _schemas --to 2,3 --force").await;
-        east.ok("config set topic _schemas min.insync.replicas=2").await;
-        east.stop(3).await;
-        let second = west.register("Parcel").await;
-        let framed = |id: i64| format!("\0\0\0\0{}", char::from(id as u8));
-        west.write("orders", 0, &[first, second].map(framed).join(" ")).await;
-        east.sleep(15).await;
-        east.run("table flush orders --timeout 20s").await;
-
-        east.start([3]).await;
-        west.write("orders", 0, &framed(99)).await;
-        east.catch_up().await;
-        assert_eq!(flushed_rows(&east).await, 3);
-        let table = east.json("table describe orders").await;
-        assert_eq!(table["contents"]["failed_records"].to_string().trim_matches('"'), "1", "{table}");
-    });
-}
-
-#[test]
-fn the_registry_claims_its_topic_after_a_failover_whose_command_has_stopped_waiting() {
-    with_sites(3, &[], async |east, west| {
-        east.ok("topic create orders -p 1").await;
-        east.register("Letter").await;
-        west.create_link().await;
-        west.ok("partition move orders --to 3 --force").await;
-
-        west.stop(3).await;
-        assert_ne!(west.run("link failover dr --wait 5s").await.code, 0);
-        west.start([3]).await;
-        west.sleep(30).await;
-        assert_eq!(west.register("Parcel").await, 1_000_002);
-    });
-}
-
-#[test]
-fn a_failover_skips_the_first_schema_ids_of_its_source_although_none_was_mirrored() {
-    with_sites(1, &[], async |east, west| {
-        east.ok("topic create orders -p 1").await;
-        west.create_link().await;
-        disconnect(&east, &west);
-        assert_eq!(east.register("Letter").await, 1);
-
-        west.ok("link failover dr").await;
-        assert_eq!(west.register("Parcel").await, 1_000_001);
     });
 }
 

@@ -14,6 +14,7 @@ use super::sites::{start_site, with_sites, with_sites_before_links};
 use crate::simulated::cluster::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+const ACCEPT: &str = "--accept-shared-producer-ids";
 const REFUSAL: i16 = ErrorCode::OutOfOrderSequenceNumber as i16;
 
 async fn take_producer_id(cluster: &Cluster) -> i64 {
@@ -34,8 +35,15 @@ async fn produce_again_after_trim(cluster: &Cluster) -> i16 {
 async fn add_second_link(cluster: &Cluster) {
     let north = start_site(&cluster.world, "north", 1, &[]).await;
     cluster.write_link_file("second", &format!("bootstrap.servers={}", north.address())).await;
-    cluster.ok("link create second --topics north.* --groups north.*").await;
+    let create = "link create second --topics north.* --groups north.*";
+    cluster.expect(create, 1, ACCEPT).await;
+    cluster.ok(&format!("{create} {ACCEPT}")).await;
     cluster.sleep(5).await;
+}
+
+async fn create_shared_link(cluster: &Cluster) {
+    cluster.ok(&format!("link create dr {ACCEPT}")).await;
+    cluster.catch_up().await;
 }
 
 async fn switch_over(from: &Cluster, to: &Cluster) {
@@ -58,14 +66,47 @@ async fn produce_first_batch(cluster: &Cluster, topic: &str, value: &str, timest
 }
 
 #[test]
+fn a_link_whose_source_may_use_the_ids_of_local_producers_needs_consent_and_health_names_those_until_they_stop() {
+    with_sites_before_links(3, &[], async |old, new| {
+        old.ok("topic create orders -p 1").await;
+        new.ok("topic create audit -p 1").await;
+        take_producer_id(&new).await;
+        new.configure_links().await;
+
+        for line in ["link check dr", "link create dr"] {
+            new.expect(line, 1, ACCEPT).await;
+        }
+        new.expect(&format!("link check dr {ACCEPT}"), 0, "restart the producers here").await;
+        create_shared_link(&new).await;
+
+        new.bootstrap.set(new.json("partition list audit").await[0]["leader"].as_i64().unwrap() as i32);
+        assert_eq!(produce_first_batch(&new, "audit", "local", new.env.clock.wall_ms()).await, 0);
+        new.until_finding("producer-id-shared", &["in audit", "restart them before"]).await;
+
+        // Neither a restarted producer is named, nor one that has moved with its topic.
+        new.ok("link promote dr --topic orders").await;
+        new.sleep(60).await;
+        new.write("audit", 0, "restarted").await;
+        new.bootstrap.set(new.json("partition list orders").await[0]["leader"].as_i64().unwrap() as i32);
+        assert_eq!(produce_first_batch(&new, "orders", "moved", new.env.clock.wall_ms()).await, 0);
+        new.sleep(15).await;
+        assert!(!new.run("cluster health -o json").await.out.contains("producer-id-shared"));
+
+        // The ids of this source are known here by now.
+        new.ok("link delete dr").await;
+        new.ok("topic delete orders --yes").await;
+        new.ok("link create dr").await;
+    });
+}
+
+#[test]
 fn the_batch_of_a_moved_producer_is_not_taken_for_the_retry_of_a_local_one_with_the_same_id() {
     with_sites_before_links(1, &[], async |old, new| {
         old.ok("topic create orders -p 1").await;
         take_producer_id(&new).await;
         new.configure_links().await;
         new.ok("topic create audit -p 1 --set message.timestamp.type=LogAppendTime --set compression.type=zstd").await;
-        new.expect("link check dr", 0, "restart the producers here").await;
-        new.create_link().await;
+        create_shared_link(&new).await;
         new.ok("link promote dr").await;
         new.ok("link delete dr").await;
 
@@ -101,7 +142,7 @@ fn the_retry_of_a_mirrored_batch_is_a_duplicate_with_either_type_of_timestamp() 
             take_producer_id(&new).await;
             new.configure_links().await;
 
-            new.create_link().await;
+            create_shared_link(&new).await;
             new.ok("link promote dr").await;
             assert_eq!(produce_first_batch(&new, "orders", "a", now_ms).await, 0);
             assert_eq!(produce_first_batch(&new, "orders", "of a local producer", now_ms).await, REFUSAL);
@@ -115,7 +156,7 @@ fn a_batch_is_not_taken_for_the_retry_of_one_that_compaction_has_removed() {
     with_sites_before_links(1, &CLEANER, async |_, new| {
         take_producer_id(&new).await;
         new.configure_links().await;
-        new.create_link().await;
+        create_shared_link(&new).await;
         create_prices(&new).await;
 
         let now_ms = new.env.clock.wall_ms();
@@ -137,7 +178,7 @@ fn a_former_source_compares_only_the_ids_that_its_standby_had_used_before_the_li
             }
             tokio::join!(east.configure_links(), west.configure_links());
 
-            west.create_link().await;
+            create_shared_link(&west).await;
             switch_over(&east, &west).await;
             switch_over(&west, &east).await;
             assert_eq!(produce_again_after_trim(&east).await, error);
@@ -231,7 +272,7 @@ fn a_moved_transactional_producer_is_not_taken_for_a_local_one_with_the_same_id(
         let producer = init_in_both(&east, &west).await;
         assert_eq!((add_group(&west, "billing", producer).await, commit(&west, "billing", producer).await), (0, 0));
 
-        let created = west.expect("link create dr --topics orders --groups none", 0, "").await;
+        let created = west.expect(&format!("link create dr --topics orders --groups none {ACCEPT}"), 0, "").await;
         west.catch_up().await;
 
         // The local producer tries to go on, and that of east comes here in the middle of a transaction.
@@ -257,7 +298,7 @@ fn a_link_is_not_created_while_a_transaction_is_open_that_it_would_abort() {
         let producer = init_in_both(&east, &west).await;
         assert_eq!(add_group(&west, "billing", producer).await, 0);
 
-        let create = "link create dr --topics orders --groups none";
+        let create = &format!("link create dr --topics orders --groups none {ACCEPT}");
         west.expect(create, 1, "They have open transactions").await;
         assert_eq!(commit(&west, "billing", producer).await, 0);
         west.ok(create).await;

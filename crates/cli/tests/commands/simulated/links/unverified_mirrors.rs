@@ -29,7 +29,7 @@ async fn assert_found_and_repaired(source: &Cluster, standby: &Cluster, topic: &
 }
 
 /// Damages one batch of `orders` on each of its replicas, and waits until the leader knows that nobody has it.
-async fn damage_all_replicas(cluster: &Cluster, replicas: i32) {
+pub async fn damage_all_replicas(cluster: &Cluster, replicas: i32) {
     sim_cluster::fault_errors::CORRUPTION.expect();
     sim_cluster::fault_errors::OUTAGE.expect();
     (1..=replicas).for_each(|id| damage(cluster, id, [3]));
