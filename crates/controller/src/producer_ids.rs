@@ -82,8 +82,9 @@ pub fn ceiling(state: &ControllerState) -> i64 {
 /// The id from which a cluster goes on when it links to another, whose ids lie below `other_ceiling`. Those of either may
 /// yet jump to the clock. Further links may make the other skip ahead too, which is why the distance is random.
 pub fn start_beyond(state: &ControllerState, other_ceiling: i64) -> Option<i64> {
-    let highest = ceiling(state).max(other_ceiling).max(state.wall_ms.saturating_mul(IDS_PER_MS));
-    let start = highest.max(RANDOM_PRODUCER_IDS.end).checked_add(LINK_GAP_IDS + random_distance(state));
+    // The time keeps two clusters apart that have drawn the same distance, and count from there.
+    let lowest = RANDOM_PRODUCER_IDS.end.saturating_add(state.wall_ms.max(0).saturating_mul(IDS_PER_MS));
+    let start = ceiling(state).max(other_ceiling).max(lowest).checked_add(LINK_GAP_IDS + random_distance(state));
     start.filter(|start| *start < i64::MAX / 2)
 }
 

@@ -149,9 +149,8 @@ impl Check {
             self.note(Severity::Warning, text.to_owned());
         }
 
-        let common_end = source.common_producer_ids_end(image.next_producer_id.value());
-        let expiring = image.operations.retired_producer_ids_end().0..common_end;
-        let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id.0)) else {
+        let expiring = image.operations.retired_producer_ids_end()..image.common_producer_ids_end(source);
+        let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id)) else {
             let node = context.broker.node_id;
             return self.note(Severity::Error, format!("Broker {node} is loading its transactions. Try again."));
         };
@@ -267,12 +266,15 @@ impl Check {
         Ok(())
     }
 
-    /// Fetches the first batch of one partition of each topic, which shows the permission and the oldest format. Returns
-    /// the topics in which that batch has schema ids.
+    /// Fetches the first batch of one partition of each topic, if possible of one with records. That shows the
+    /// permission and the oldest format. Returns the topics in which that batch has schema ids.
     async fn check_records(&mut self, reading: &SourceReading) -> Result<Vec<String>, String> {
         let (client, cluster) = self.source.metadata(Topics::All, Some(&reading.cluster_id)).await?;
         let first_of = |topic: &'_ client::Topic| {
-            Some((topic.partitions.first()?.clone(), (*reading.topics.get(&topic.name)?.partitions.first()?)?))
+            let found = reading.topics.get(&topic.name)?;
+            let ends_of = |index: i32| *found.partitions.get(usize::try_from(index).ok()?)?;
+            let partitions = topic.partitions.iter().filter_map(|it| Some((it.clone(), ends_of(it.index)?)));
+            partitions.min_by_key(|(_, ends)| ends.log_start == ends.high_watermark)
         };
         let firsts: Vec<_> =
             cluster.topics.iter().filter_map(|it| Some((&it.name, first_of(it)?))).take(FETCHED_TOPICS_MAX).collect();

@@ -16,7 +16,6 @@ use crate::context::{Context, some_of};
 const NOTICE_TIME: Duration = Duration::from_secs(60);
 /// How often a producer's topic and client are looked at.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
-/// Further producers are named once these have restarted.
 const WRITERS_MAX: usize = 10_000;
 
 #[derive(Default)]
@@ -57,17 +56,21 @@ impl SharedProducerIds {
 
     pub fn note_writer(&self, context: &Context, id: ProducerId, topic: &str, client: &dyn Fn() -> String) {
         let (mut writers, now) = (self.writers.lock(), context.now());
-        match writers.get(&id) {
-            Some(writer) if now.since(writer.seen_at) < LOOKUP_INTERVAL => return,
-            None if writers.len() >= WRITERS_MAX => return,
-            _ => {}
+        let age = writers.get(&id).map(|writer| now.since(writer.seen_at));
+        if age.is_some_and(|age| age < LOOKUP_INTERVAL) {
+            return;
         }
 
+        // A producer that is named already stays so when it begins to write to a promoted topic.
+        let was_named = writers.remove(&id).is_some_and(|it| it.client.is_some()) && age < Some(NOTICE_TIME);
         let image = context.image();
         let own_link = image.linked_topic_by_name(topic).map(|(_, linked)| linked.link);
-        let awaits_other_source = links_before_promotion(&image).any(|name| own_link.as_deref() != Some(name));
-        let client = awaits_other_source.then(|| format!("{} in {topic}", client()));
-        writers.insert(id, Writer { seen_at: now, client });
+        let is_named = was_named || links_before_promotion(&image).any(|name| own_link.as_deref() != Some(name));
+
+        if writers.len() >= WRITERS_MAX {
+            writers.pop_first();
+        }
+        writers.insert(id, Writer { seen_at: now, client: is_named.then(|| format!("{} in {topic}", client())) });
     }
 
     pub fn notices(&self, now: Instant) -> Vec<Notice> {

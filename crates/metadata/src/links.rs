@@ -221,15 +221,21 @@ impl Image {
         Some((topic, self.operations.linked_topic(topic.id)?))
     }
 
-    /// Whether a producer that runs here may have the id of one at this new source. The ids of the last source were kept
-    /// apart from those here when its link was created.
-    pub fn may_share_producer_ids(&self, source: &SourceCluster) -> bool {
-        let next_id = self.next_producer_id.value();
+    /// Below the result, a producer that runs here may have the id of one at this new source. The ids of the last source
+    /// were kept apart from those here when its link was created.
+    pub fn common_producer_ids_end(&self, source: &SourceCluster) -> ProducerId {
         let last_source = self.operations.get(LAST_SOURCE).and_then(|id| serde_json::from_str::<String>(id).ok());
+        match last_source.as_ref() == Some(&source.id) {
+            true => ProducerId(0),
+            false => ProducerId(source.common_producer_ids_end(self.next_producer_id.value())),
+        }
+    }
 
-        source.common_producer_ids_end(next_id) > 0
-            && !RANDOM_PRODUCER_IDS.contains(&next_id)
-            && last_source.as_ref() != Some(&source.id)
+    /// Whether the producers here must restart for a link from this source. Random ids follow the clock, so they are equal
+    /// only if two clusters have drawn the same distance, and have allocated blocks within the same 10 ms.
+    pub fn may_share_producer_ids(&self, source: &SourceCluster) -> bool {
+        self.common_producer_ids_end(source) > ProducerId(0)
+            && !RANDOM_PRODUCER_IDS.contains(&self.next_producer_id.value())
     }
 
     /// Why a mirror may differ from its source in a way that only `verify --deep` finds.

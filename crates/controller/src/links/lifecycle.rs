@@ -27,7 +27,8 @@ const NAMED_MAX: usize = 10;
 const REPAIRED_EPOCHS_MS: i64 = 600_000;
 const SHARED_PRODUCER_IDS: &str = "This cluster has had producers, or another source, whose producer ids the new source may use \
     too. Two producers with one id fail each other's sends to a partition. Link into a new cluster, or add \
-    --accept-shared-producer-ids, and restart all producers here after the link is created and before the source's producers move.";
+    --accept-shared-producer-ids, and restart each producer that has its id from this cluster or from another source. \
+    Do that after the link is created, and before the new source's producers move.";
 
 pub(super) fn create(
     draft: &mut ChangeDraft<'_>,
@@ -53,14 +54,14 @@ pub(super) fn create(
         draft.records.push(topic_record(topic.id, Some(&LinkedTopic { link: String::new(), ..linked })));
     }
 
-    let next_id = draft.state.image.next_producer_id.value();
-    let retired_end = ProducerId(source.common_producer_ids_end(next_id));
+    let retired_end = draft.state.image.common_producer_ids_end(source);
     if retired_end > draft.image().operations.retired_producer_ids_end() {
         draft.records.push(retired_producer_ids_record(retired_end));
     }
 
     // The source's producers may also have the ids of those that have come from earlier sources.
-    let local_producer_ids_end = if retired_end == ProducerId(0) { 0 } else { next_id };
+    let next_id = draft.state.image.next_producer_id.value();
+    let local_producer_ids_end = if source.common_producer_ids_end(next_id) == 0 { 0 } else { next_id };
     raise_shared_producer_ids_end(draft, ProducerId(local_producer_ids_end));
     begin_mirroring(draft, Link { settings: settings.clone(), local_producer_ids_end, ..Link::default() }, source)
 }

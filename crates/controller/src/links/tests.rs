@@ -177,6 +177,19 @@ fn a_creation_is_repeatable_and_skips_the_producer_ids_of_the_source() {
 }
 
 #[test]
+fn clusters_that_draw_the_same_random_distance_do_not_count_through_the_same_producer_ids() {
+    let [first, second] = [1 << 40, (1 << 40) + 60_000].map(|wall_ms| {
+        let mut world = TestController::with_brokers(3);
+        world.state.wall_ms = wall_ms;
+        let source = SourceCluster { producer_id_ceiling: 0, ..source() };
+        let settings = settings(".*");
+        accepted(run(&mut world, LinkChange::Create { settings, source, accepts_shared_producer_ids: false }));
+        world.state.image.next_producer_id.value()
+    });
+    assert!((1_000_000..1 << 32).contains(&(second - first)), "{first} and {second}");
+}
+
+#[test]
 fn wrong_settings_and_too_many_links_are_refused() {
     let mut world = TestController::with_brokers(3);
     let with_config = |key: &str, value: &str| LinkSettings {

@@ -162,8 +162,8 @@ async fn batch_start(session: &Session, id: &TopicPartition, offset: i64) -> Res
         let message = format!("the batch at the promotion offset of {} cannot be read: {}", partition_name(id), error.message);
         let topic = &id.topic;
         Error { message, ..error }.hint(format!(
-            "correct that, and run the command again; if the batch is lost, `--copy-again {topic}` copies the whole topic, and \
-             its local groups read it again"
+            "this cluster stays demoted; correct the cause, and run the command again. If the batch is lost, `--copy-again {topic}` \
+             copies the whole topic, which its local groups then read again"
         ))
     })?;
 

@@ -139,8 +139,8 @@ fn a_link_is_refused_if_the_records_name_the_schemas_of_a_registry_without_a_top
         old.write("counts", 0, "\0\0\0\0\x01\0\0\0").await;
         new.ok("link check dr").await;
 
-        old.ok("topic create payments -p 1").await;
-        old.write("payments", 0, &framed(1)).await;
+        old.ok("topic create payments -p 2").await;
+        old.write("payments", 1, &framed(1)).await;
         new.expect("link create dr", 1, "The records of payments begin with schema ids").await;
         new.ok("link create dr --own-schemas").await;
     });
