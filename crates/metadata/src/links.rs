@@ -37,7 +37,7 @@ const GIVEN_UP: &str = "given-up.";
 const RUN: i32 = 64;
 
 impl OperationState {
-    /// Whether a link exists or has promoted a topic. The other lookups format no key without that.
+    /// Whether the cluster has had a link. The other lookups format no key without that.
     pub fn has_link_state(&self) -> bool {
         self.with_prefix(PREFIX).next().is_some()
     }

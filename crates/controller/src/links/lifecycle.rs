@@ -1,4 +1,6 @@
 //! Creates, alters, pauses, repairs and deletes a link.
+use std::sync::Arc;
+
 use env::collections::Collect;
 use metadata::links::{
     Selection, last_source_record, link_record, retention_start_record, retired_producer_ids_record,
@@ -28,7 +30,8 @@ const REPAIRED_EPOCHS_MS: i64 = 600_000;
 const SHARED_PRODUCER_IDS: &str = "This cluster has had producers, or another source, whose producer ids the new source may use \
     too. Two producers with one id fail each other's sends to a partition. Link into a new cluster, or add \
     --accept-shared-producer-ids, and restart each producer that has its id from this cluster or from another source. \
-    Do that after the link is created, and before the new source's producers move.";
+    Do that after the link is created, and before the new source's producers move. Those must restart too if they write \
+    to a topic outside the link.";
 
 pub(super) fn create(
     draft: &mut ChangeDraft<'_>,
@@ -214,9 +217,7 @@ fn delete_mirrors(
         return Ok(());
     }
 
-    let mut names: Vec<String> = dropped.iter().take(NAMED_MAX).map(|(topic, _)| topic.name.to_string()).collect();
-    names.extend((dropped.len() > NAMED_MAX).then(|| format!("and {} more", dropped.len() - NAMED_MAX)));
-    let names = names.join(", ");
+    let names = some_topics(&dropped);
     if !consents {
         return Err(format!(
             "These mirrors are not promoted: {names}. Keep them with `ottla link promote` or `ottla link failover`, or \
@@ -235,6 +236,12 @@ fn delete_mirrors(
     }
     draft.adopt(&decision.draft);
     Ok(())
+}
+
+pub(super) fn some_topics(topics: &[(Arc<Topic>, LinkedTopic)]) -> String {
+    let mut names: Vec<String> = topics.iter().take(NAMED_MAX).map(|(topic, _)| topic.name.to_string()).collect();
+    names.extend((topics.len() > NAMED_MAX).then(|| format!("and {} more", topics.len() - NAMED_MAX)));
+    names.join(", ")
 }
 
 pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Result<(), String> {
@@ -277,6 +284,7 @@ pub(super) fn mirror_again(
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !repair.copies_again,
         is_verified: false,
         unverified: linked.unverified.filter(|_| !repair.copies_again),
+        drops_uncopied_offsets: repair.promotion.as_ref().is_some_and(|promotion| promotion.has_lost_records),
         promotion: None,
         ..linked
     };

@@ -11,6 +11,7 @@ use private_api::links::{
 use record::LeaderEpoch;
 
 use super::change_draft::{ChangeDraft, LOST_EPOCHS_MS, highest_epoch, next_epoch};
+use super::lifecycle::some_topics;
 use super::{past_truncations, verification};
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -31,6 +32,8 @@ pub(super) fn promote(
         return Ok(());
     }
     let link = draft.link_in(Phase::Mirroring, "be promoted")?;
+    let is_preview_of_all = topics.is_empty() && groups.is_empty();
+    warn_of_other_ids(draft, |name| is_preview_of_all || topics.iter().any(|it| it.name == name));
 
     for wanted in topics {
         let current = draft.image().linked_topic_by_name(&wanted.name);
@@ -60,6 +63,23 @@ pub(super) fn promote(
     }
     draft.set_link(Link { phase, has_promoted, ..link });
     Ok(())
+}
+
+/// franz-go takes a topic with another id for one that was created again, and then fails it without asking a broker.
+fn warn_of_other_ids(draft: &mut ChangeDraft<'_>, is_opened: impl Fn(&str) -> bool) {
+    let mut topics = draft.topics();
+    topics.retain(|(topic, linked)| {
+        let has_other_id = linked.source_id.as_ref().is_some_and(|id| *id != topic.id.to_string());
+        has_other_id && linked.state != TopicState::Promoted && is_opened(&topic.name)
+    });
+
+    if !topics.is_empty() {
+        draft.warnings.push(format!(
+            "These topics have other ids than at the source: {}. Restart their clients of franz-go when those come here, since \
+             they would fail with UNKNOWN_TOPIC_ID.",
+            some_topics(&topics)
+        ));
+    }
 }
 
 fn open_topic(
@@ -130,6 +150,7 @@ pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) ->
 
     if link.phase == Phase::Mirroring {
         skip_schema_ids(draft);
+        warn_of_other_ids(draft, |_| true);
     }
 
     // This needs no coordinator, and waits for no partition that cannot apply its truncation.

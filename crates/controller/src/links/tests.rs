@@ -144,6 +144,7 @@ fn repair_of(world: &TestController, topic: &str, index: i32) -> TopicRepair {
         is_limited: true,
         skips_start: false,
         promotion: Some(SourcePromotion {
+            has_lost_records: false,
             epoch: SOURCE_EPOCH,
             is_unverified: false,
             offsets: BTreeMap::from([(index, 5)]),

@@ -65,8 +65,9 @@ impl<T> Groups<T> {
     }
 
     /// Whether an unknown member may have come from the source of a link. GROUP_ID_NOT_FOUND would end its consumer.
+    /// The link may be deleted before the last consumer arrives.
     pub(super) fn may_have_moved_here(&self) -> bool {
-        self.image.operations.has_links()
+        self.image.operations.has_link_state()
     }
 
     /// The retention of a group's offsets begins no earlier than this. A link does not rewrite those that are unchanged.

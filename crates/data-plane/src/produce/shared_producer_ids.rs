@@ -48,9 +48,14 @@ pub fn note_refusal(call: &Call, (topic, index): (&str, i32), records: &[u8], er
     }
 
     let Some(batch) = BatchView::parse(records).ok().and_then(|batch| ProducerBatch::of(&batch)) else { return };
-    let is_collision = !batch.transactional && (is_fenced || batch.first_sequence == Sequence(0));
-    if is_collision
-        && batch.id < call.broker.image().operations.shared_producer_ids_end()
+    let operations = &call.broker.image().operations;
+    let shared_end = match is_fenced || batch.first_sequence == Sequence(0) {
+        true => operations.shared_producer_ids_end(),
+        // Any producer may cause a gap by itself, so only the ids count that the operator has accepted as shared.
+        false => operations.retired_producer_ids_end(),
+    };
+    if !batch.transactional
+        && batch.id < shared_end
         && let Some(links) = call.broker.links()
     {
         links.note_shared_producer_id(&TopicPartition::new(topic, index), describe_client(call));

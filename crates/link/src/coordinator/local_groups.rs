@@ -7,6 +7,7 @@ use broker_services::channels::broker_channel::Purpose;
 use broker_services::link_queries::Visibility;
 use env::collections::Collect;
 use metadata::SHARE_GROUP_STATE_TOPIC;
+use metadata::links::Selection;
 use private_api::links::{
     GroupOffsets, GroupState, LinkUpdate, LowerShareStates, NamePatterns, TakeRecoveryPoint, TopicState,
     TruncationPurpose,
@@ -79,7 +80,37 @@ impl Coordinator {
                 *end = repaired.map_or(*end, |it| it.equal_end.max(*end));
             }
         }
-        self.lower_groups(store, &ends).await
+        self.lower_groups(store, &ends).await?;
+
+        let reversed = ends.keys().filter(|name| topics[*name].1.drops_uncopied_offsets).collect_set();
+        self.drop_uncopied_offsets(store, &reversed).await
+    }
+
+    /// A selected group that the reversal has not held made its first commit after the recovery point. Its offsets go with
+    /// its output, as those of a copied group do.
+    async fn drop_uncopied_offsets(&self, store: &mut Store, topics: &BTreeSet<&String>) -> Result<(), String> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+
+        let (image, selection) = (self.context().image(), Selection::of(&self.link.settings.groups));
+        let mut ids = self.load_groups(store).await?;
+        ids.retain(|id| selection.has_group(id) && image.operations.linked_group(id).is_none());
+
+        let mut wanted = BTreeMap::new();
+        for group in ids {
+            let (dropped, kept): (GroupOffsets, GroupOffsets) =
+                store.groups[&group].clone().into_iter().partition(|(topic, _)| topics.contains(topic));
+            if !dropped.is_empty() {
+                tracing::warn!(
+                    link = self.name(),
+                    group,
+                    "the other cluster lacks this group, so it loses {dropped:?}"
+                );
+                wanted.insert(group, kept);
+            }
+        }
+        store.commit(wanted).await.map(drop)
     }
 
     /// A failover may open topics that a reversal or a repair has truncated, before their records have returned. It must

@@ -104,6 +104,9 @@ pub struct SourcePromotion {
     /// See [`super::SourceTopic::is_unverified`].
     #[serde(default)]
     pub is_unverified: bool,
+    /// Whether the failover has lost records of any topic.
+    #[serde(default)]
+    pub has_lost_records: bool,
     /// The promotion offsets of the partitions that are truncated.
     pub offsets: BTreeMap<i32, i64>,
 }

@@ -170,6 +170,10 @@ pub struct LinkedTopic {
     /// The oldest is first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_epochs: Vec<LostEpochs>,
+    /// Whether the last repair was a reversal that has set records aside. The groups that the other cluster lacks may have
+    /// made those from this topic's, and so lose their offsets in it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drops_uncopied_offsets: bool,
     /// The last promotion, unless the topic has become a mirror since.
     pub promotion: Option<Promotion>,
 }

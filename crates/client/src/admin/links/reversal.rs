@@ -68,6 +68,7 @@ pub async fn plan(
         let mut promotion = SourcePromotion {
             epoch: other.promotion_epoch,
             is_unverified: other.is_unverified,
+            has_lost_records: false,
             offsets: BTreeMap::new(),
         };
         for (partition, id) in topic.partitions.iter().zip(partitions_of(topic)) {
@@ -123,6 +124,13 @@ pub async fn plan(
         });
     }
 
+    let has_lost_records = set_aside.iter().any(|it| promoted[it.topic.as_str()].is_failover);
+    repairs.iter_mut().flat_map(|repair| &mut repair.promotion).for_each(|it| it.has_lost_records = has_lost_records);
+    let uncopied_groups = has_lost_records.then(|| {
+        "The link's groups that the other cluster lacks lose their offsets in these topics, since their output may be set aside."
+            .to_owned()
+    });
+
     let not_demoted = left_out.iter().map(|Topic { name, .. }| {
         format!("The topic {name} is not demoted here, so it stays writable in both clusters and is not mirrored.")
     });
@@ -135,7 +143,7 @@ pub async fn plan(
     let trimmed = trimmed.first().map(|first| {
         format!("The other cluster has deleted the first records of {} of the partitions, such as {first}. The link deletes them here too.", trimmed.len())
     });
-    let of_topics = not_demoted.chain(not_promoted);
+    let of_topics = not_demoted.chain(not_promoted).chain(uncopied_groups);
     let warnings = of_topics.chain(trimmed).chain((!set_aside.is_empty()).then_some(overwritten)).collect();
     let change = LinkChange::Reverse { source: side.source.clone(), topics: repairs, groups: side.groups.clone() };
     Ok(TruncationPlan { change, set_aside, warnings })

@@ -52,8 +52,15 @@ impl<T> Groups<T> {
         let config = self.config.of_share_group(&self.image, group_id);
         let group = self.shares.get(group_id);
         // Groups of other types are never converted to share groups, not even when empty.
-        if group.is_none() && (request.member_epoch != JOIN_EPOCH || self.is_of_another_type(group_id)) {
+        if group.is_none() && self.is_of_another_type(group_id) {
             return Err(HeartbeatError::GroupNotFound);
+        }
+        if group.is_none() && request.member_epoch != JOIN_EPOCH {
+            return Err(if self.may_have_moved_here() {
+                HeartbeatError::UnknownMember
+            } else {
+                HeartbeatError::GroupNotFound
+            });
         }
         let mut draft = GroupDraft::of(group_id, group);
         draft.check_member(request, config.members_max)?;

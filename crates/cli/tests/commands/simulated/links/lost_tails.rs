@@ -1,11 +1,13 @@
 //! Tests that the records which a link has truncated never return, and that no reader skips those which take their offsets.
 use private_api::links::Divergence;
+use protocol::ErrorCode;
 use protocol::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use protocol::offset_for_leader_epoch_request::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use serde_json::json;
 use sim_cluster::fault_errors;
 
@@ -410,6 +412,73 @@ fn a_share_group_of_the_source_is_reported_until_it_is_excluded() {
         west.ok("link alter dr --exclude-groups workers").await;
         west.catch_up().await;
         west.ok(&switchover).await;
+    });
+}
+
+#[test]
+fn a_group_that_began_after_the_recovery_point_loses_its_offsets_with_its_output() {
+    with_sites(3, &[], async |east, west| {
+        for topic in ["input", "orders"] {
+            east.ok(&format!("topic create {topic} -p 1")).await;
+        }
+        east.write("input", 0, "a b").await;
+        west.ok("link create dr --exclude-groups local").await;
+        west.catch_up().await;
+
+        disconnect(&east, &west);
+        east.write("orders", 0, "A B").await;
+        for group in ["nightly", "local"] {
+            east.ok(&format!("group seek {group} --to end --topic input")).await;
+        }
+        west.ok("link failover dr").await;
+        east.world.heal();
+
+        expect_set_aside();
+        east.expect("link reverse dr", 0, "lose their offsets").await;
+        assert_eq!((east.offsets("nightly").await, east.offsets("local").await), (json!([]), json!([2])));
+
+        // The group is copied once it has run at the active cluster.
+        west.ok("group seek nightly --to 1 --topic input").await;
+        east.sleep(15).await;
+        assert_eq!(east.offsets("nightly").await, json!([1]));
+    });
+}
+
+#[test]
+fn a_running_share_consumer_is_told_to_join_again_after_a_failover_also_without_the_link() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        let heartbeat = async || {
+            let (group_id, member_id) = ("workers".to_owned(), "AAAAAAAAAAAAAAAAAAAAAQ".to_owned());
+            let request = ShareGroupHeartbeatRequest { group_id, member_id, member_epoch: 3, ..Default::default() };
+            let coordinator = west.session().client().coordinator("workers").await.unwrap().unwrap();
+            ErrorCode::from_code(coordinator.call(&request).await.unwrap().error_code)
+        };
+        west.run("group describe workers").await;
+        assert_eq!(heartbeat().await, Some(ErrorCode::GroupIdNotFound));
+
+        west.create_link().await;
+        for line in ["link failover dr", "link delete dr"] {
+            west.ok(line).await;
+            assert_eq!(heartbeat().await, Some(ErrorCode::UnknownMemberId));
+        }
+    });
+}
+
+#[test]
+fn each_way_to_open_a_mirror_with_another_topic_id_names_the_clients_that_must_restart() {
+    with_sites(1, &[], async |east, west| {
+        east.ok("topic create orders -p 1").await;
+        west.create_link().await;
+        assert!(!west.run("link failover dr").await.err.contains("franz-go"));
+        west.ok("link delete dr").await;
+        west.ok("topic delete orders").await;
+        west.create_link().await;
+
+        let switchover = format!("switchover dr --source-bootstrap-server {}", east.address());
+        for command in ["failover dr", "promote dr", &switchover] {
+            west.expect(&format!("link {command} --dry-run"), 0, "other ids than at the source: orders").await;
+        }
     });
 }
 

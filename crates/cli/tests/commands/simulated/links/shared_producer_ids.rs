@@ -53,8 +53,12 @@ async fn switch_over(from: &Cluster, to: &Cluster) {
 
 /// Sends one record with the first sequence number of the producer 0.
 async fn produce_first_batch(cluster: &Cluster, topic: &str, value: &str, timestamp_ms: i64) -> i16 {
+    produce_at(cluster, topic, value, timestamp_ms, Sequence(0)).await
+}
+
+async fn produce_at(cluster: &Cluster, topic: &str, value: &str, timestamp_ms: i64, sequence: Sequence) -> i16 {
     let mut batch = BatchBuilder::default();
-    (batch.producer_id, batch.producer_epoch, batch.base_sequence) = (ProducerId(0), ProducerEpoch(0), Sequence(0));
+    (batch.producer_id, batch.producer_epoch, batch.base_sequence) = (ProducerId(0), ProducerEpoch(0), sequence);
     batch.append(Timestamp(timestamp_ms), Some(b"a"), Some(value.as_bytes()));
 
     let records = Some(Records::InMemory(batch.build().into()));
@@ -82,6 +86,10 @@ fn a_link_whose_source_may_use_the_ids_of_local_producers_needs_consent_and_heal
         new.bootstrap.set(new.json("partition list audit").await[0]["leader"].as_i64().unwrap() as i32);
         assert_eq!(produce_first_batch(&new, "audit", "local", new.env.clock.wall_ms()).await, 0);
         new.until_finding("producer-id-shared", &["in audit", "restart them before"]).await;
+
+        // The partition keeps that producer's state, which a moved one meets in the middle of its sequence.
+        assert_eq!(produce_at(&new, "audit", "moved", new.env.clock.wall_ms(), Sequence(415)).await, REFUSAL);
+        new.until_finding("producer-id-shared", &["audit-0 refuses batches"]).await;
 
         // Neither a restarted producer is named, nor one that has moved with its topic.
         new.ok("link promote dr --topic orders").await;

@@ -8,13 +8,18 @@ use super::unverified_mirrors::damage_all_replicas;
 use crate::simulated::cluster::{Cluster, User};
 use crate::simulated::repair::damage;
 
+async fn create_link_without_groups(west: &Cluster) {
+    west.ok("link create dr --exclude-groups local").await;
+    west.catch_up().await;
+}
+
 /// Leaves `west` promoted at offset 3, and `east` with a batch of the offsets 1 to 3 and a group that has read it.
 async fn span_promotion_offset(east: &Cluster, west: &Cluster) {
     east.ok("topic create orders -p 1").await;
     east.write("orders", 0, "a").await;
     let backup = back_up(east).await;
     east.write("orders", 0, "b c").await;
-    west.create_link().await;
+    create_link_without_groups(west).await;
     west.ok("link failover dr").await;
 
     restore(east, backup).await;
@@ -57,7 +62,7 @@ fn a_reversal_is_refused_without_read_on_a_topic_that_it_truncates() {
 /// Leaves `west` promoted at offset 3, and `east` with three more batches, which a group has read.
 async fn lose_three_batches(east: &Cluster, west: &Cluster) {
     east.fill("orders", "-p 1", 48).await;
-    west.create_link().await;
+    create_link_without_groups(west).await;
 
     disconnect(east, west);
     east.ok("bench produce orders -n 3 -s 16384 --batch-bytes 16384").await;
