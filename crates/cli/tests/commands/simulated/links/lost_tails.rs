@@ -22,7 +22,8 @@ const TIERED: &str = "--set remote.storage.enable=true --set segment.ms=1000";
 async fn lose_tail(east: &Cluster, west: &Cluster, configs: &str) {
     east.ok(format!("topic create orders -p 1 {configs}").trim_end()).await;
     east.write("orders", 0, "k=a l=b").await;
-    west.create_link().await;
+    west.ok("link create dr --exclude-groups readers").await;
+    west.catch_up().await;
 
     disconnect(east, west);
     east.write("orders", 0, "k=lost l=lost m=lost").await;
