@@ -17,6 +17,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::kafka_compatibility;
+use crate::links::check_acl_change;
 
 pub fn create_refused(request: &CreateAclsRequest, code: ErrorCode) -> CreateAclsResponse {
     all_created(request, |_| Err(refusal(code)))
@@ -45,13 +46,15 @@ pub fn create(state: &ControllerState, request: &CreateAclsRequest) -> Decision<
         let checked = check_name(wanted);
         // Kafka rejects invalid resource names first, so the record limit below does not apply to them.
         let is_asked = checked.is_ok();
-        let outcome = checked.and_then(|()| check(&state.image, wanted)).map(|()| {
+        let outcome = checked.and_then(|()| check(&state.image, wanted)).and_then(|()| {
             let entry = entry(wanted);
             let is_too_much = draft.records().len() > RECORDS_MAX;
             if !is_too_much && !draft.image().acls.contains_equivalent(&entry) {
+                check_acl_change(&state.image, entry.resource_type)?;
                 let id = new_id(state, draft.image());
                 draft.push(AccessControlEntryRecord { id, ..entry });
             }
+            Ok(())
         });
         outcomes.push((is_asked, outcome));
     }
@@ -166,8 +169,13 @@ pub fn delete(state: &ControllerState, request: &DeleteAclsRequest) -> Decision<
             (_, false) => return Err(invalid("Unknown entryFilter.")),
             _ => {}
         }
+        let matches = || state.image.acls.iter().filter(|entry| filter.matches(entry));
+        if state.image.operations.has_links() {
+            matches().try_for_each(|entry| check_acl_change(&state.image, entry.resource_type))?;
+        }
+
         let mut matching = Vec::new();
-        for entry in state.image.acls.iter().filter(|entry| filter.matches(entry)) {
+        for entry in matches() {
             if is_too_much || gone.len() >= RECORDS_MAX {
                 is_too_much = true;
                 break;

@@ -8,6 +8,7 @@ use client::{CallError, Client, Cluster, Purpose, Topics};
 use coordinator::transaction::TransactionState;
 use env::join::BoxedFuture;
 use metadata::links::Selection;
+use metadata::schema_registry::RECOVERY_ID_GAP;
 use metadata::{GROUP_METADATA_TOPIC, Permission, Resource, TRANSACTION_STATE_TOPIC};
 use private_api::health_codes::Severity;
 use private_api::links::{
@@ -23,7 +24,6 @@ use crate::context::{Context, some_of};
 use crate::coordinator::{SHARE_GROUP_REASON, obstacle_to_mirror};
 use crate::mirrors::COMPACTED_LAG_MS_MIN;
 use crate::source::offsets::SourcePosition;
-use crate::source::schemas::has_schema_ids;
 use crate::source::{REQUEST_TIMEOUT, Source, catalog, is_replaced, promotion_order};
 use crate::task::concurrently;
 
@@ -83,8 +83,8 @@ impl Check {
         self.check_underscores(settings, &reading).await?;
         self.check_configs(&reading).await?;
         self.check_tiering(settings, &reading).await?;
-        let with_schema_ids = self.check_records(&reading).await?;
-        Box::pin(self.check_registry(settings, &source, &with_schema_ids)).await?;
+        Box::pin(self.check_hosted_registry(settings, &source)).await?;
+        self.check_records(&reading).await?;
         self.check_acls(settings).await;
         let share_groups = some_of(self.source.share_groups(&Selection::of(&settings.groups)).await?);
         if !share_groups.is_empty() {
@@ -143,13 +143,14 @@ impl Check {
             return;
         }
 
-        if image.may_share_producer_ids(source) {
+        if image.may_share_producer_ids(&self.source.name, source) {
             let text = "Producers that run here may have the same ids as the source's, so restart the producers here once the \
                         link exists. Health names those that still write with such an id.";
             self.note(Severity::Warning, text.to_owned());
         }
 
-        let expiring = image.operations.retired_producer_ids_end()..image.common_producer_ids_end(source);
+        let expiring =
+            image.operations.retired_producer_ids_end()..image.common_producer_ids_end(&self.source.name, source);
         let Ok(mut found) = context.broker.transactions.list(|it| expiring.contains(&it.producer.id)) else {
             let node = context.broker.node_id;
             return self.note(Severity::Error, format!("Broker {node} is loading its transactions. Try again."));
@@ -267,8 +268,8 @@ impl Check {
     }
 
     /// Fetches the first batch of one partition of each topic, if possible of one with records. That shows the
-    /// permission and the oldest format. Returns the topics in which that batch has schema ids.
-    async fn check_records(&mut self, reading: &SourceReading) -> Result<Vec<String>, String> {
+    /// permission and the oldest format.
+    async fn check_records(&mut self, reading: &SourceReading) -> Result<(), String> {
         let (client, cluster) = self.source.metadata(Topics::All, Some(&reading.cluster_id)).await?;
         let first_of = |topic: &'_ client::Topic| {
             let found = reading.topics.get(&topic.name)?;
@@ -279,7 +280,7 @@ impl Check {
         let firsts: Vec<_> =
             cluster.topics.iter().filter_map(|it| Some((&it.name, first_of(it)?))).take(FETCHED_TOPICS_MAX).collect();
 
-        let (mut denied, mut old, mut with_schema_ids) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut denied, mut old) = (Vec::new(), Vec::new());
         for firsts in firsts.chunks(CONCURRENT_FETCHES_MAX) {
             let fetches = firsts.iter().map(|(name, (partition, ends))| -> BoxedFuture<'_, Result<_, CallError>> {
                 let position =
@@ -293,11 +294,9 @@ impl Check {
 
             let is_old =
                 |part: &bytes::Bytes| matches!(BatchView::parse(part), Err(BatchError::UnsupportedMagic { .. }));
-            let has_ids = |part: &bytes::Bytes| BatchView::parse(part).is_ok_and(|batch| has_schema_ids(&batch));
             for ((name, _), outcome) in firsts.iter().zip(concurrently(fetches).await) {
                 match outcome {
                     Ok(Ok(read)) if read.parts.iter().any(is_old) => old.push(*name),
-                    Ok(Ok(read)) if read.parts.iter().any(has_ids) => with_schema_ids.push((*name).clone()),
                     Ok(Err(code)) if code == ErrorCode::TopicAuthorizationFailed.code() => denied.push(*name),
                     _ => {}
                 }
@@ -314,23 +313,28 @@ impl Check {
             let text = format!("{} begin with Kafka's format v0 or v1, at which a mirror stops.", some_of(old));
             self.note(Severity::Warning, format!("{text} `ottla link repair` then skips those messages."));
         }
-        Ok(with_schema_ids)
+        Ok(())
     }
 
-    /// A hosted registry has no topic, so only the records show that it exists.
-    async fn check_registry(
-        &mut self,
-        settings: &LinkSettings,
-        source: &SourceCluster,
-        with_schema_ids: &[String],
-    ) -> Result<(), String> {
-        if !with_schema_ids.is_empty() && self.source.has_foreign_registry(settings, source).await? {
+    /// A hosted registry has no topic, so nothing shows which ids it has given out. The registry here must have none of them.
+    async fn check_hosted_registry(&mut self, settings: &LinkSettings, source: &SourceCluster) -> Result<(), String> {
+        let (image, topic) = (self.source.context.image(), self.source.context.config.registry_topic.clone());
+        let is_new = image.operations.link(&self.source.name).is_none();
+        if !is_new || source.is_atomic || !self.source.lacks_schemas(source).await? {
+            return Ok(());
+        }
+
+        self.result.source = Some(SourceCluster { schema_id_floor: RECOVERY_ID_GAP, ..source.clone() });
+        let text = format!(
+            "New schemas here will get ids above {RECOVERY_ID_GAP}, since the source may use a hosted registry."
+        );
+        self.note(Severity::Info, text);
+
+        if image.topics.by_name(&topic).is_some() && !settings.has_own_schemas {
             let text = format!(
-                "The records of {} begin with schema ids, but the source has no schemas in {}, so the registry here may decode \
-                 them with other schemas. Run `ottla schema copy` first, unless they are not decoded with this registry. Then \
-                 add --own-schemas.",
-                some_of(with_schema_ids),
-                self.source.context.config.registry_topic
+                "The registry here has schemas, and the source has none in {topic}. If it uses a hosted registry, its records may \
+                 be decoded here with other schemas of the same ids. Add --own-schemas if it uses none, if `ottla schema copy` has \
+                 copied them, or if its records are not decoded with this registry."
             );
             self.note(Severity::Error, text);
         }

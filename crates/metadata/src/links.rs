@@ -222,10 +222,11 @@ impl Image {
     }
 
     /// Below the result, a producer that runs here may have the id of one at this new source. The ids of the last source
-    /// were kept apart from those here when its link was created.
-    pub fn common_producer_ids_end(&self, source: &SourceCluster) -> ProducerId {
-        let last_source = self.operations.get(LAST_SOURCE).and_then(|id| serde_json::from_str::<String>(id).ok());
-        match last_source.as_ref() == Some(&source.id) {
+    /// were kept apart from those here when its link was created. Two clusters from one template may have one cluster id.
+    pub fn common_producer_ids_end(&self, link: &str, source: &SourceCluster) -> ProducerId {
+        let last_source =
+            self.operations.get(LAST_SOURCE).and_then(|json| serde_json::from_str::<(String, String)>(json).ok());
+        match last_source.is_some_and(|(name, id)| name == link && id == source.id) {
             true => ProducerId(0),
             false => ProducerId(source.common_producer_ids_end(self.next_producer_id.value())),
         }
@@ -233,8 +234,8 @@ impl Image {
 
     /// Whether the producers here must restart for a link from this source. Random ids follow the clock, so they are equal
     /// only if two clusters have drawn the same distance, and have allocated blocks within the same 10 ms.
-    pub fn may_share_producer_ids(&self, source: &SourceCluster) -> bool {
-        self.common_producer_ids_end(source) > ProducerId(0)
+    pub fn may_share_producer_ids(&self, link: &str, source: &SourceCluster) -> bool {
+        self.common_producer_ids_end(link, source) > ProducerId(0)
             && !RANDOM_PRODUCER_IDS.contains(&self.next_producer_id.value())
     }
 
@@ -323,8 +324,8 @@ fn records_by_run<T: Serialize>(prefix: &str, topic: TopicId, values: &BTreeMap<
     runs.iter().map(|(run, of_run)| json_record(&format!("{prefix}{topic}.{run}"), Some(of_run))).collect()
 }
 
-pub fn last_source_record(cluster_id: &str) -> ConfigRecord {
-    json_record(LAST_SOURCE, Some(&cluster_id))
+pub fn last_source_record(link: &str, cluster_id: &str) -> ConfigRecord {
+    json_record(LAST_SOURCE, Some(&(link, cluster_id)))
 }
 
 pub fn retention_start_record(start_ms: i64) -> ConfigRecord {

@@ -136,7 +136,7 @@ pub(super) fn of(code: Code) -> Effect {
         Code::MirrorStopped => (Served, AtRisk, "a mirror has stopped"),
         Code::LinkIncomplete => (Served, AtRisk, "a link leaves out topics, groups or ACLs that it is to copy"),
         Code::LinkNotMirroring => (Served, Safe, "a link is paused, demoted or in a drill"),
-        Code::ProducerIdShared => (PartlyServed, Safe, "two producers with one id fail each other's batches"),
+        Code::ProducerIdShared => (PartlyServed, Safe, "producers must restart, since others may have their ids"),
         Code::MirrorRefusesProducers => (PartlyServed, Safe, "producers wait for the promotion of a mirror"),
 
         Code::SettingNotApplied => (Served, Safe, "a durability setting in a node's file does not apply"),

@@ -9,6 +9,7 @@ use private_api::links::{
     GroupState, Link, LinkedGroup, LinkedTopic, Phase, TopicState, TopicVersion, Truncation, TruncationPurpose,
 };
 use protocol::begin_transaction_record::BeginTransactionRecord;
+use protocol::config_record::ConfigRecord;
 use protocol::end_transaction_record::EndTransactionRecord;
 use record::{LeaderEpoch, TopicId};
 
@@ -161,8 +162,17 @@ impl<'a> ChangeDraft<'a> {
     /// The state for the handler of one of Kafka's requests, with the records so far. In it the topic `unguarded` is an
     /// ordinary one, so that the link may make the changes that clients may not.
     pub fn state_for_request(&self, unguarded: Option<TopicId>) -> Box<ControllerState> {
+        self.state_with(unguarded.map(|id| topic_record(id, None)))
+    }
+
+    /// Like [`Self::state_for_request`], but without this link, which lets no client change the ACLs that it copies.
+    pub fn state_for_acl_request(&self) -> Box<ControllerState> {
+        self.state_with(Some(link_record(self.name, None)))
+    }
+
+    fn state_with(&self, record: Option<ConfigRecord>) -> Box<ControllerState> {
         let mut image = ImageDraft::of(self.image());
-        unguarded.into_iter().for_each(|id| image.push(topic_record(id, None)));
+        record.into_iter().for_each(|record| image.push(record));
 
         let mut state = self.state.copy_for_planner();
         state.image = image.image().clone();

@@ -1,7 +1,7 @@
 //! Refuses what would make a mirror differ from its source, and the nodes that would not know the rules of a link.
 use metadata::links::{deleted_promoted_record, topic_record};
-use metadata::{Image, ottla_version};
-use private_api::links::{COPIED_CONFIGS, TopicState};
+use metadata::{Image, ResourceType, ottla_version};
+use private_api::links::{COPIED_CONFIGS, Phase, TopicState};
 use protocol::ErrorCode;
 use record::TopicId;
 
@@ -26,6 +26,21 @@ pub fn check_config(image: &Image, topic: &str, key: &str) -> Result<(), ApiErro
     match image.operations.has_link_state() && COPIED_CONFIGS.contains(&key) {
         true => check_not_linked(image, topic, &format!("have another {key}")),
         false => Ok(()),
+    }
+}
+
+/// Refuses a change of an ACL that a link would undo within seconds.
+pub fn check_acl_change(image: &Image, resource_type: i8) -> Result<(), ApiError> {
+    let mut links = image.operations.links().filter(|_| ResourceType::of(resource_type) != Some(ResourceType::Cluster));
+    match links.find(|(_, link)| link.settings.copies_acls && !link.has_promoted && link.phase == Phase::Mirroring) {
+        None => Ok(()),
+        Some((name, _)) => Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            format!(
+                "The link {name} keeps the ACLs equal to its source's, and would undo this change. Make it at the source, or \
+                 run `ottla link alter {name} --no-acls` first."
+            ),
+        )),
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn create(
     }
 
     check_new(draft, settings)?;
-    if draft.state.image.may_share_producer_ids(source) && !accepts_shared_producer_ids {
+    if draft.state.image.may_share_producer_ids(draft.name, source) && !accepts_shared_producer_ids {
         return Err(SHARED_PRODUCER_IDS.to_owned());
     }
 
@@ -57,7 +57,7 @@ pub(super) fn create(
         draft.records.push(topic_record(topic.id, Some(&LinkedTopic { link: String::new(), ..linked })));
     }
 
-    let retired_end = draft.state.image.common_producer_ids_end(source);
+    let retired_end = draft.state.image.common_producer_ids_end(draft.name, source);
     if retired_end > draft.image().operations.retired_producer_ids_end() {
         draft.records.push(retired_producer_ids_record(retired_end));
     }
@@ -89,7 +89,7 @@ pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &
     planted!(ShareProducerIdsWithSource => let start = 0);
     draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
     raise_shared_producer_ids_end(draft, ProducerId(source.shared_producer_ids_end.min(start)));
-    draft.records.push(last_source_record(&source.id));
+    draft.records.push(last_source_record(draft.name, &source.id));
     draft.forget_deleted_promoted(|_| true);
     draft.raise_schema_id_floor(source.schema_id_floor);
     draft.set_link(Link {
@@ -146,7 +146,10 @@ pub(super) fn check_settings(draft: &ChangeDraft<'_>, settings: &LinkSettings) -
     let copies_acls = |link: &Link| link.settings.copies_acls && !link.has_promoted;
     let mut others = draft.image().operations.links().filter(|(name, _)| *name != draft.name);
     match others.find(|(_, link)| settings.copies_acls && copies_acls(link)) {
-        Some((other, _)) => Err(format!("The link {other} copies ACLs already, and each would delete the other's.")),
+        Some((other, _)) => Err(format!(
+            "The link {other} copies ACLs already, and each would delete the other's. Run `ottla link alter {other} --no-acls`, \
+             leave --acls out, and add this source's ACLs with `ottla acl add`."
+        )),
         None => Ok(()),
     }
 }

@@ -16,7 +16,7 @@ use private_api::links::{LinkChange, VerificationCause, check_link_name};
 
 use self::change_draft::ChangeDraft;
 pub(crate) use self::change_draft::highest_epoch;
-pub use self::guards::{check_config, check_not_linked, check_registration, forget_topic};
+pub use self::guards::{check_acl_change, check_config, check_not_linked, check_registration, forget_topic};
 pub use self::verification::note_give_up;
 use crate::admin_refusals::refused;
 use crate::controller_result::Decision;

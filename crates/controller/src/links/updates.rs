@@ -303,7 +303,7 @@ fn create_acl(draft: &mut ChangeDraft<'_>, acl: &Acl) -> Result<(), String> {
         ..Default::default()
     };
     let request = CreateAclsRequest { creations: vec![creation], ..Default::default() };
-    let decision = acls::create(&draft.state_for_request(None), &request);
+    let decision = acls::create(&draft.state_for_acl_request(), &request);
     decision.response.results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
     draft.adopt(&decision.draft);
     Ok(())
@@ -323,7 +323,7 @@ fn delete_acl(draft: &mut ChangeDraft<'_>, acl: &Acl) -> Result<(), String> {
         ..Default::default()
     };
     let request = DeleteAclsRequest { filters: vec![filter], ..Default::default() };
-    let decision = acls::delete(&draft.state_for_request(None), &request);
+    let decision = acls::delete(&draft.state_for_acl_request(), &request);
     decision.response.filter_results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
     draft.adopt(&decision.draft);
     Ok(())

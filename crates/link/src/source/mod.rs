@@ -5,7 +5,7 @@ mod hidden_names;
 mod log_dirs;
 pub(crate) mod offsets;
 pub(crate) mod reading;
-pub(crate) mod schemas;
+mod schemas;
 
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -2,23 +2,8 @@
 //! schemas, so that they would be decoded into the wrong fields.
 use metadata::links::Selection;
 use private_api::links::{LinkSettings, NamePatterns, SourceCluster, SourceTopic, TakeRecoveryPoint, TopicState};
-use record::{BatchView, Decompressor, Records};
 
 use super::Source;
-
-/// A batch that decompresses to more is not looked at.
-const BODY_BYTES_MAX: usize = 16 << 20;
-
-/// Whether all values of the batch begin as those of a registry's serializers do. So do many numbers of 8 bytes.
-pub(crate) fn has_schema_ids(batch: &BatchView<'_>) -> bool {
-    let mut decompressor = Decompressor::new();
-    let records = decompressor.body(batch, BODY_BYTES_MAX).ok().and_then(|body| Records::new(batch, body).ok());
-    let values: Vec<&[u8]> = records.into_iter().flatten().map_while(Result::ok).filter_map(|it| it.value).collect();
-
-    // The magic byte is followed by an id from 1 to 2^24, which is more than any registry gives out.
-    let has_id = |value: &&[u8]| matches!(value, [0, 0, a, b, c, ..] if [*a, *b, *c] != [0; 3]);
-    !batch.is_control() && values.iter().all(has_id) && values.iter().any(|value| value.len() != 8)
-}
 
 impl Source {
     /// Returns the obstacle with its remedies, which completes a sentence about the link.
@@ -61,15 +46,8 @@ impl Source {
         }))
     }
 
-    /// Whether this cluster has a registry, which cannot get the source's schemas through a topic.
-    pub async fn has_foreign_registry(&self, settings: &LinkSettings, cluster: &SourceCluster) -> Result<bool, String> {
-        let config = &self.context.config;
-        let has_registry =
-            config.serves_registry || self.context.image().topics.by_name(&config.registry_topic).is_some();
-        if settings.has_own_schemas || !has_registry {
-            return Ok(false);
-        }
-
+    /// Whether the source has no schemas in a topic, so that its records may name those of a hosted registry.
+    pub async fn lacks_schemas(&self, cluster: &SourceCluster) -> Result<bool, String> {
         let found = self.read_registry_topic(cluster).await?;
         Ok(!self.has_schemas(found.as_ref()).await?)
     }

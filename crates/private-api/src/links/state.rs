@@ -89,7 +89,7 @@ pub struct SourceCluster {
     pub producer_id_ceiling: i64,
     /// Two of its producers may have the same id below this one, because of its own links.
     pub shared_producer_ids_end: i64,
-    /// Its registry has skipped the schema ids up to this one, which its topic of schemas does not show.
+    /// Its registry has skipped or may use the schema ids up to this one, which no topic of schemas shows.
     pub schema_id_floor: i32,
     /// Whether it is Kafka before 3.1, which may remove a tombstone or an abort marker right after its records (KIP-534).
     pub lacks_delete_horizons: bool,

@@ -22,7 +22,7 @@ pub const SASL: [&str; 6] = [
 pub const LOGIN: &str =
     "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=right-sesame";
 
-async fn use_password(source: &Cluster, standby: &Cluster, password: &str) {
+pub async fn use_password(source: &Cluster, standby: &Cluster, password: &str) {
     sim_cluster::add_secret(password);
     let properties = format!(
         "bootstrap.servers={}:9094\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\

@@ -4,6 +4,7 @@ use std::time::Duration;
 use client::admin::links::{self, changes};
 use private_api::links::{LinkChange, TopicVersion};
 
+use super::bad_input::{SASL, use_password};
 use super::compacted_sources::link_to_kafka;
 use super::other_features::flushed_rows;
 use super::sites::{disconnect, with_sites, with_tiered_sites};
@@ -133,17 +134,26 @@ fn a_failover_skips_the_first_schema_ids_of_its_source_although_none_was_mirrore
 }
 
 #[test]
-fn a_link_is_refused_if_the_records_name_the_schemas_of_a_registry_without_a_topic() {
-    with_sites(1, &[], async |old, new| {
-        old.ok("topic create counts -p 1").await;
-        old.write("counts", 0, "\0\0\0\0\x01\0\0\0").await;
-        new.ok("link check dr").await;
+fn the_registry_gives_no_id_to_a_schema_that_a_hosted_registry_of_the_source_may_use() {
+    for has_own_schema in [false, true] {
+        with_sites(1, &SASL, async move |old, new| {
+            // Without DescribeConfigs on the cluster, the source looks like another product.
+            old.ok("topic create payments -p 1").await;
+            old.write("payments", 0, &framed(1)).await;
+            old.ok("acl add --allow User:link --operation read,describe-configs --topic *").await;
+            old.ok("acl add --allow User:link --operation describe --group *").await;
+            use_password(&old, &new, "right-sesame").await;
 
-        old.ok("topic create payments -p 2").await;
-        old.write("payments", 1, &framed(1)).await;
-        new.expect("link create dr", 1, "The records of payments begin with schema ids").await;
-        new.ok("link create dr --own-schemas").await;
-    });
+            if has_own_schema {
+                assert_eq!(new.register("Refund").await, 1);
+                new.expect("link create dr", 1, "If it uses a hosted registry").await;
+                new.ok("link create dr --own-schemas").await;
+            } else {
+                new.ok("link create dr").await;
+            }
+            assert_eq!(new.register("Credit").await, 1_000_001);
+        });
+    }
 }
 
 #[test]

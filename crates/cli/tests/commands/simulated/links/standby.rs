@@ -213,6 +213,33 @@ fn a_drill_costs_no_mirrored_record_and_leaves_no_offset_of_a_new_group() {
 }
 
 #[test]
+fn a_change_of_an_acl_is_refused_while_a_link_would_undo_it() {
+    with_sites(3, &AUTHORIZER, async |east, west| {
+        let (copied, local) =
+            ("--allow User:app --topic * --operation read", "--deny User:app --topic payroll --operation read");
+        east.ok("topic create orders -p 1").await;
+        east.ok(&format!("acl add {copied}")).await;
+        west.ok("link create dr --acls").await;
+        west.until("the ACL is copied", async || west.json("acl list").await == east.json("acl list").await).await;
+
+        let changes = [format!("acl add {local}"), format!("acl remove {copied}")];
+        for change in &changes {
+            west.expect(change, 1, "`ottla link alter dr --no-acls`").await;
+        }
+        west.ok(&format!("acl add {copied}")).await;
+        west.ok("acl add --allow User:operator --cluster --operation alter").await;
+
+        west.ok("link alter dr --no-acls").await;
+        for change in &changes {
+            west.ok(change).await;
+        }
+        west.sleep(20).await;
+        let acls = west.json("acl list").await.to_string();
+        assert!(acls.contains("payroll") && acls.matches("User:app").count() == 1, "{acls}");
+    });
+}
+
+#[test]
 fn a_switchover_takes_the_last_changes_of_configs_and_acls() {
     with_sites(1, &AUTHORIZER, async |east, west| {
         east.ok("topic create orders -p 1").await;
