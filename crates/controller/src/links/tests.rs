@@ -66,6 +66,7 @@ fn shape(partitions: i32, retention_ms: &str) -> TopicShape {
 fn new_mirror(name: &str, partitions: i32, source_id: Option<TopicId>) -> LinkUpdate {
     LinkUpdate::CreateTopic {
         promotion_epoch: None,
+        failover_offsets: Default::default(),
         name: name.to_owned(),
         shape: shape(partitions, "1000"),
         source_id: source_id.map(|id| id.to_string()),

@@ -1,10 +1,11 @@
 //! Applies what a link's coordinator has found at the source and in the mirrors. Each update succeeds or fails alone.
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use metadata::{Resource, ResourceType, Topic};
 use private_api::links::{
-    Acl, COPIED_CONFIGS, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic, PARTITIONS_MAX,
-    Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion, VerificationCause,
+    Acl, COPIED_CONFIGS, Divergence, EarlierValue, GROUP_ID_BYTES_MAX, GroupState, Link, LinkUpdate, LinkedTopic,
+    PARTITIONS_MAX, Phase, REVERSAL_EPOCH_GAP, TopicShape, TopicState, TopicVersion, VerificationCause,
 };
 use protocol::ErrorCode;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -68,7 +69,16 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
         }
         LinkUpdate::EndPhase => promotion::end_phase(draft, link),
         _ if link.phase != Phase::Mirroring => Err(draft.wrong_phase(link, "follow its source")),
-        LinkUpdate::CreateTopic { name, shape, source_id, replication_factor, is_limited, is_new, promotion_epoch } => {
+        LinkUpdate::CreateTopic {
+            name,
+            shape,
+            source_id,
+            replication_factor,
+            is_limited,
+            is_new,
+            promotion_epoch,
+            failover_offsets,
+        } => {
             let linked = LinkedTopic {
                 link: draft.name.to_owned(),
                 state: if *is_new { TopicState::Mirror } else { TopicState::Copying },
@@ -90,7 +100,14 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
             let id = create_topic(draft, link, name, shape, *replication_factor, linked, room)?;
 
             // The source would take this mirror's consumers for readers of a lost tail, if their epochs began at 0.
-            raise_epochs(draft, id, 0, promotion_epoch.map_or(0, |epoch| epoch.saturating_sub(REVERSAL_EPOCH_GAP)));
+            let epoch = promotion_epoch.map_or(0, |epoch| epoch.saturating_sub(REVERSAL_EPOCH_GAP));
+            raise_epochs(draft, id, 0, epoch);
+
+            // Those readers may come here instead, if this cluster replaces the one that was lost.
+            let divergence_at = |offset| Divergence { epoch, offset, promotion_epoch: *promotion_epoch };
+            let divergences = failover_offsets.iter().map(|(index, offset)| (*index, divergence_at(*offset)));
+            let records = metadata::links::divergence_records(id, &divergences.collect_map());
+            records.into_iter().for_each(|record| draft.records.push(record));
             Ok(())
         }
         LinkUpdate::ReshapeTopic { topic, shape } => reshape_topic(draft, topic, shape, room),

@@ -180,6 +180,12 @@ impl Coordinator {
 
             let ends = fresh.reports.get(name).and_then(|reports| reports.get(&index));
             let ends = ends.ok_or_else(|| format!("{name}-{index} has no leader here."))?;
+            if ends.is_damaged {
+                return Err(format!(
+                    "{name}-{index} has damaged records here. Unless another replica repairs them, run \
+                     `ottla link repair {link} {name} --copy-again`."
+                ));
+            }
             if ends.fetch_state == FetchState::EndsInGap(source.high_watermark) && ends.log_end < source.high_watermark
             {
                 if wanted.previews_gap {

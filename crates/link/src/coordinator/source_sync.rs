@@ -337,6 +337,7 @@ fn topic_update(
     }
 
     let brokers = i16::try_from(image.brokers.iter().count()).unwrap_or(i16::MAX);
+    let failed_over = partitions_of(found).filter(|_| found.promotion.is_some_and(|promotion| promotion.is_failover));
     Some(LinkUpdate::CreateTopic {
         name: name.clone(),
         shape,
@@ -349,6 +350,7 @@ fn topic_update(
         is_limited: coordinator.link.is_atomic() && *name != coordinator.context().config.registry_topic,
         is_new,
         promotion_epoch: found.promotion.map(|promotion| promotion.epoch),
+        failover_offsets: failed_over.filter_map(|(index, it)| Some((index, it.promotion_offset?))).collect_map(),
     })
 }
 

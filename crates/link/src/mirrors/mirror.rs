@@ -165,6 +165,7 @@ impl Mirror {
             fetch_state,
             has_unexplained_start,
             awaits_unverified_mark: progress.awaits_unverified_mark,
+            is_damaged: log.has_faulty_offsets(),
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })
     }

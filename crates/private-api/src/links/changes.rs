@@ -125,6 +125,9 @@ pub enum LinkUpdate {
         /// The leader epoch of the topic's last promotion at the source, if it has had one.
         #[serde(default)]
         promotion_epoch: Option<i32>,
+        /// The promotion offsets, if that was a failover.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        failover_offsets: BTreeMap<i32, i64>,
     },
     ReshapeTopic {
         topic: TopicVersion,

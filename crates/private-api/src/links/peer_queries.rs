@@ -185,6 +185,9 @@ pub struct MirrorEnds {
     /// Whether the leader goes on only once the metadata says that the topic is [unverified](super::Unverified).
     #[serde(rename = "v", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_unverified_mark: bool,
+    /// Whether the leader has damaged records.
+    #[serde(rename = "d", skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
     /// Whether a producer has been refused within the last minute.
     #[serde(rename = "w", skip_serializing_if = "std::ops::Not::not")]
     pub has_waiting_producer: bool,

@@ -85,6 +85,11 @@ const SPARE_BYTES: u64 = 128 << 20;
 const RETRY_MS_MAX: i64 = 15 * 60_000;
 
 impl Log {
+    pub fn has_faulty_offsets(&self) -> bool {
+        let state = self.state();
+        !state.faulty_within(&(state.ends().log_start..state.ends().log_end)).is_empty()
+    }
+
     /// The segments that need a repair, oldest first.
     pub fn damaged_segments(self: &Arc<Self>) -> Vec<DamagedSegment> {
         let unreadable = self.lasting_read_failure().map(|(offset, _)| offset);

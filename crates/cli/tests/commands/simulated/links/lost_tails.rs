@@ -285,14 +285,16 @@ fn the_end_of_a_drill_and_a_repair_lower_a_promoted_group_that_reads_the_mirror(
 }
 
 #[test]
-fn a_promoted_cluster_sends_no_consumer_of_a_new_mirror_back() {
+fn with_a_new_mirror_of_a_promoted_topic_only_the_consumers_of_its_lost_tail_go_back() {
     with_sites(1, &[], async |east, west| {
         lose_tail(&east, &west, "").await;
         west.write("orders", 0, "c d").await;
         west.ok("link delete dr").await;
         east.ok("topic delete orders").await;
         east.create_link().await;
-        assert_eq!(epochs(&west, epochs(&east, 0).await.0).await.1, i64::MAX);
+        let (mirror_epoch, end_for_lost_tail) = epochs(&east, 0).await;
+        assert_eq!(epochs(&west, mirror_epoch).await.1, i64::MAX);
+        assert_eq!((end_for_lost_tail, epochs(&east, mirror_epoch).await.1), (2, i64::MAX));
 
         west.ok("topic add-partitions orders --total 2").await;
         east.sleep(5).await;

@@ -205,6 +205,24 @@ fn offsets_that_were_given_up_at_the_former_source_are_found_after_the_reversal(
 }
 
 #[test]
+fn a_mirror_whose_replicas_are_all_damaged_is_not_promoted_before_a_new_copy() {
+    with_sites(3, &[], async |east, west| {
+        east.fill("orders", "-p 1 -r 3", 128).await;
+        west.create_link().await;
+        west.sleep(15).await;
+        damage_all_replicas(&west, 3).await;
+
+        let switchover = format!("link switchover dr --wait 10s --source-bootstrap-server {}", east.address());
+        west.expect(&switchover, 11, "ottla link repair dr orders --copy-again").await;
+
+        expect_set_aside();
+        west.ok("link repair dr orders --copy-again").await;
+        assert_mirrored(&east, &west, "orders").await;
+        west.ok(&switchover).await;
+    });
+}
+
+#[test]
 fn a_cluster_that_may_become_a_mirror_gives_up_no_offsets_without_its_quorum() {
     simulate(async |world| {
         let (east, west) = (start_site_with_controller(&world, "east").await, start_site(&world, "west", 1, &[]).await);
