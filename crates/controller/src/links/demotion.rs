@@ -61,7 +61,7 @@ pub(super) fn demote(
             unverified: earlier.as_ref().and_then(|linked| linked.unverified),
             past_drills: earlier.as_ref().map(|linked| linked.past_drills.clone()).unwrap_or_default(),
             lost_epochs: earlier.as_ref().map(|linked| linked.lost_epochs.clone()).unwrap_or_default(),
-            drops_uncopied_offsets: false,
+            rewinds_uncopied_groups: false,
             promotion: earlier.and_then(|linked| linked.promotion),
         };
         draft.set_topic(topic.id, linked);

@@ -287,7 +287,7 @@ pub(super) fn mirror_again(
         has_skipped_start: repair.skips_start || linked.has_skipped_start && !repair.copies_again,
         is_verified: false,
         unverified: linked.unverified.filter(|_| !repair.copies_again),
-        drops_uncopied_offsets: repair.promotion.as_ref().is_some_and(|promotion| promotion.has_lost_records),
+        rewinds_uncopied_groups: repair.promotion.as_ref().is_some_and(|promotion| promotion.has_lost_records),
         promotion: None,
         ..linked
     };

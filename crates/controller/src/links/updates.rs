@@ -94,7 +94,7 @@ fn apply(draft: &mut ChangeDraft<'_>, link: &Link, update: &LinkUpdate, room: &m
                 unverified: None,
                 past_drills: Vec::new(),
                 lost_epochs: Vec::new(),
-                drops_uncopied_offsets: false,
+                rewinds_uncopied_groups: false,
                 promotion: None,
             };
             let id = create_topic(draft, link, name, shape, *replication_factor, linked, room)?;

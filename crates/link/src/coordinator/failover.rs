@@ -178,6 +178,12 @@ pub(super) fn check_truncated(
             Some(FetchState::Ok) => continue,
             Some(FetchState::Waiting(reason)) => reason.as_str(),
             Some(_) => "its followers have not applied its truncation, or its ISR is too small",
+            // Only the leader knows the log start offset, to which the groups go back.
+            None if linked.rewinds_uncopied_groups
+                && linked.state == TopicState::Truncating(TruncationPurpose::Repair) =>
+            {
+                return Err(format!("{name}-{index} has no leader"));
+            }
             None => "no leader has applied its truncation",
         };
         if truncates_all || image.operations.link_truncation((topic.id, index)).is_some() {

@@ -80,37 +80,17 @@ impl Coordinator {
                 *end = repaired.map_or(*end, |it| it.equal_end.max(*end));
             }
         }
-        self.lower_groups(store, &ends).await?;
+        self.lower_groups(store, &ends, |_| true).await?;
 
-        let reversed = ends.keys().filter(|name| topics[*name].1.drops_uncopied_offsets).collect_set();
-        self.drop_uncopied_offsets(store, &reversed).await
-    }
-
-    /// A selected group that the reversal has not held made its first commit after the recovery point. Its offsets go with
-    /// its output, as those of a copied group do.
-    async fn drop_uncopied_offsets(&self, store: &mut Store, topics: &BTreeSet<&String>) -> Result<(), String> {
-        if topics.is_empty() {
-            return Ok(());
-        }
-
-        let (image, selection) = (self.context().image(), Selection::of(&self.link.settings.groups));
-        let mut ids = self.load_groups(store).await?;
-        ids.retain(|id| selection.has_group(id) && image.operations.linked_group(id).is_none());
-
-        let mut wanted = BTreeMap::new();
-        for group in ids {
-            let (dropped, kept): (GroupOffsets, GroupOffsets) =
-                store.groups[&group].clone().into_iter().partition(|(topic, _)| topics.contains(topic));
-            if !dropped.is_empty() {
-                tracing::warn!(
-                    link = self.name(),
-                    group,
-                    "the other cluster lacks this group, so it loses {dropped:?}"
-                );
-                wanted.insert(group, kept);
-            }
-        }
-        store.commit(wanted).await.map(drop)
+        // A selected group that the reversal has not held has no offsets from before the lost records, which may be its output.
+        let starts_of = |name: &String| {
+            let partitions = reports.get(name).into_iter().flatten();
+            (name.clone(), partitions.map(|(index, ends)| (*index, ends.log_start)).collect_map())
+        };
+        let starts = ends.keys().filter(|name| topics[*name].1.rewinds_uncopied_groups).map(starts_of).collect_map();
+        let selection = Selection::of(&self.link.settings.groups);
+        let is_uncopied = |id: &str| selection.has_group(id) && image.operations.linked_group(id).is_none();
+        self.lower_groups(store, &starts, is_uncopied).await
     }
 
     /// A failover may open topics that a reversal or a repair has truncated, before their records have returned. It must
@@ -134,7 +114,7 @@ impl Coordinator {
             let has_all = topics.iter().all(|(name, (topic, _))| ends[name].len() == topic.partitions.len());
             let is_late = context.now() >= deadline;
             if has_all || is_late {
-                match self.lower_groups(store, &ends).await.and(self.lower_share_groups(&ends).await) {
+                match self.lower_groups(store, &ends, |_| true).await.and(self.lower_share_groups(&ends).await) {
                     Ok(()) => return,
                     Err(reason) if is_late => {
                         return tracing::warn!(
@@ -149,13 +129,18 @@ impl Coordinator {
         }
     }
 
-    async fn lower_groups(&self, store: &mut Store, ends: &Ends) -> Result<(), String> {
+    async fn lower_groups(
+        &self,
+        store: &mut Store,
+        ends: &Ends,
+        is_chosen: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
         if ends.is_empty() {
             return Ok(());
         }
 
         let mut wanted = BTreeMap::new();
-        for id in self.load_groups(store).await? {
+        for id in self.load_groups(store).await?.into_iter().filter(|id| is_chosen(id)) {
             let mut offsets = store.groups[&id].clone();
             for (topic, partitions) in &mut offsets {
                 for (index, (offset, _)) in partitions {

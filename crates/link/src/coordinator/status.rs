@@ -76,6 +76,7 @@ impl Coordinator {
         status.switchover_obstacles = state.unmirrored.omissions(self.name());
         status.switchover_obstacles.extend(self.writes_on_both_sides(&state, &topics, SourceRole::Writable));
         status.switchover_obstacles.extend(self.verifications_due(&topics));
+        status.switchover_obstacles.extend(self.damaged_mirrors(&state, &topics));
 
         for topic in &mut status.topics {
             let TopicStatus { name, linked, .. } = &*topic;
@@ -173,6 +174,8 @@ impl Coordinator {
             format!("the schema registry is read-only until `ottla schema claim` succeeds, which has failed: {reason}")
         });
         notices.extend(Code::LinkIncomplete.notices(self.verifications_due(&topics).into_iter().chain(unclaimed)));
+
+        notices.extend(Code::LinkIncomplete.notices(self.damaged_mirrors(&state, &topics)));
 
         let late = topics.iter().filter(|(_, (_, linked))| linked.state.has_records_of_drill());
         let late = some_of(
@@ -296,6 +299,20 @@ impl Coordinator {
             )
         });
         sentences.collect()
+    }
+
+    fn damaged_mirrors(&self, state: &State, topics: &LinkedTopics) -> Option<String> {
+        let is_mirror = |name: &String| topics.get(name).is_some_and(|(_, linked)| linked.state.is_fetched());
+        let damaged = state.reports.iter().filter(|(_, partitions)| partitions.values().any(|ends| ends.is_damaged));
+        let names = some_of(damaged.map(|(name, _)| name).filter(|name| is_mirror(name)));
+
+        (!names.is_empty()).then(|| {
+            format!(
+                "the mirror of {names} has damaged records; unless another replica repairs them, run \
+                 `ottla link repair {} TOPIC --copy-again`",
+                self.name()
+            )
+        })
     }
 
     /// A reversal passes the need for a verification on to the other cluster.

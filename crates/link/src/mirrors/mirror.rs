@@ -165,7 +165,8 @@ impl Mirror {
             fetch_state,
             has_unexplained_start,
             awaits_unverified_mark: progress.awaits_unverified_mark,
-            is_damaged: log.has_faulty_offsets(),
+            log_start: if matches!(self.rules.linked.state, TopicState::Truncating(_)) { ends.log_start.0 } else { 0 },
+            is_damaged: log.has_faulty_offsets() || log.lasting_read_failure().is_some(),
             has_waiting_producer: progress.refused_producer_at.is_some_and(|at| now.since(at) < PRODUCER_WAITS_FOR),
         })
     }

@@ -185,6 +185,9 @@ pub struct MirrorEnds {
     /// Whether the leader goes on only once the metadata says that the topic is [unverified](super::Unverified).
     #[serde(rename = "v", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_unverified_mark: bool,
+    /// It is 0 unless the topic is being truncated.
+    #[serde(rename = "l", skip_serializing_if = "is_default")]
+    pub log_start: i64,
     /// Whether the leader has damaged records.
     #[serde(rename = "d", skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,

@@ -171,9 +171,9 @@ pub struct LinkedTopic {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_epochs: Vec<LostEpochs>,
     /// Whether the last repair was a reversal that has set records aside. The groups that the other cluster lacks may have
-    /// made those from this topic's, and so lose their offsets in it.
+    /// made those from this topic's, and so go back to its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drops_uncopied_offsets: bool,
+    pub rewinds_uncopied_groups: bool,
     /// The last promotion, unless the topic has become a mirror since.
     pub promotion: Option<Promotion>,
 }

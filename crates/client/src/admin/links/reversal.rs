@@ -127,7 +127,7 @@ pub async fn plan(
     let has_lost_records = set_aside.iter().any(|it| promoted[it.topic.as_str()].is_failover);
     repairs.iter_mut().flat_map(|repair| &mut repair.promotion).for_each(|it| it.has_lost_records = has_lost_records);
     let uncopied_groups = has_lost_records.then(|| {
-        "The link's groups that the other cluster lacks lose their offsets in these topics, since their output may be set aside."
+        "The link's groups that the other cluster lacks go back to the start of these topics, since their output may be set aside."
             .to_owned()
     });
 

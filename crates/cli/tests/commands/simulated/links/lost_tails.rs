@@ -419,12 +419,13 @@ fn a_share_group_of_the_source_is_reported_until_it_is_excluded() {
 }
 
 #[test]
-fn a_group_that_began_after_the_recovery_point_loses_its_offsets_with_its_output() {
+fn a_group_that_began_after_the_recovery_point_reads_again_what_it_has_made_its_lost_output_from() {
     with_sites(3, &[], async |east, west| {
         for topic in ["input", "orders"] {
             east.ok(&format!("topic create {topic} -p 1")).await;
         }
-        east.write("input", 0, "a b").await;
+        east.write("input", 0, "deleted a b").await;
+        east.ok("topic trim input --to 1 --yes").await;
         west.ok("link create dr --exclude-groups local").await;
         west.catch_up().await;
 
@@ -437,13 +438,8 @@ fn a_group_that_began_after_the_recovery_point_loses_its_offsets_with_its_output
         east.world.heal();
 
         expect_set_aside();
-        east.expect("link reverse dr", 0, "lose their offsets").await;
-        assert_eq!((east.offsets("nightly").await, east.offsets("local").await), (json!([]), json!([2])));
-
-        // The group is copied once it has run at the active cluster.
-        west.ok("group seek nightly --to 1 --topic input").await;
-        east.sleep(15).await;
-        assert_eq!(east.offsets("nightly").await, json!([1]));
+        east.expect("link reverse dr", 0, "go back to the start").await;
+        assert_eq!((east.offsets("nightly").await, east.offsets("local").await), (json!([1]), json!([3])));
     });
 }
 

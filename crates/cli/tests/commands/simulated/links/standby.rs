@@ -61,7 +61,7 @@ fn a_failover_aborts_open_transactions_and_the_failback_sets_the_lost_tail_aside
         assert!(east.hosts.values().all(|host| has_set_aside(host, b"lost")));
         assert_mirrored(&west, &east, "orders").await;
         assert_eq!(east.offsets("readers").await, json!([1, 1]));
-        assert_eq!(east.offsets("newcomers").await, json!([]), "this group began after the recovery point");
+        assert_eq!(east.offsets("newcomers").await, json!([0, 0]), "this group began after the recovery point");
 
         east.expect(&switchover_from(&west), 0, "No record is set aside").await;
         east.write("orders", 1, "home").await;

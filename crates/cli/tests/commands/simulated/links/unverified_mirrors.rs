@@ -213,7 +213,9 @@ fn a_mirror_whose_replicas_are_all_damaged_is_not_promoted_before_a_new_copy() {
         damage_all_replicas(&west, 3).await;
 
         let switchover = format!("link switchover dr --wait 10s --source-bootstrap-server {}", east.address());
-        west.expect(&switchover, 11, "ottla link repair dr orders --copy-again").await;
+        let refused = west.expect(&switchover, 11, "the mirror of orders has damaged records").await;
+        assert!(!refused.err.contains("demoting"), "{}", refused.err);
+        west.expect("link promote dr --wait 10s", 11, "ottla link repair dr orders --copy-again").await;
 
         expect_set_aside();
         west.ok("link repair dr orders --copy-again").await;
