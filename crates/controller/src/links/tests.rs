@@ -219,8 +219,9 @@ fn wrong_settings_and_too_many_links_are_refused() {
     );
     assert!(!world.state.image.operations.has_link_state());
 
+    let further = LinkChange::Create { settings: settings(".*"), source: source(), accepts_shared_producer_ids: true };
     for number in 0..LINKS_MAX {
-        accepted(change_link(&mut world, &format!("link-{number}"), creation(settings(".*"))));
+        accepted(change_link(&mut world, &format!("link-{number}"), further.clone()));
     }
     assert_refused(run(&mut world, creation(settings(".*"))), false, "Delete one first");
 }
